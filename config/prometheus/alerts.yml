@@ -324,6 +324,13 @@ groups:
           summary: "Writes to {{ $labels.cluster }} fail repeatedly: its writer keeps crashing"
           description: "Run `pointsman status` for the command that moves the writer."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasewritercrashing"
+      - alert: PointsmanDatabaseCommitsLost
+        expr: time() - max by (cluster) (pointsman_database_loss_timestamp_seconds > 0) < 3600
+        labels: {severity: critical}
+        annotations:
+          summary: "A failover of {{ $labels.cluster }} has lost commits"
+          description: "Run `pointsman workflow report` for the count and the saved data."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasecommitslost"
       - alert: PointsmanDatabaseDurabilityLowered
         expr: max by (cluster) (pointsman_database_alert{kind="lowered_durability"}) == 1
         labels: {severity: warning}
@@ -369,6 +376,29 @@ groups:
           summary: "No database can fail over at {{ $labels.instance }}: its state was lost or restored"
           description: "Run `pointsman status` to see what the databases have recorded, then `pointsman store adopt`."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanrolesdisarmed"
+      - alert: PointsmanListenerFailing
+        expr: max by (instance) (pointsman_listener_faults) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "A listener of {{ $labels.instance }} lacks its address, or cannot use its certificate"
+          description: "Run `pointsman status` for the listener and the cause."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanlistenerfailing"
+      - alert: PointsmanStateDirectoryFailing
+        expr: pointsman_state_directory_writable == 0 and pointsman_store_healthy == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write to its state directory"
+          description: "Failovers continue through etcd. Check the disk."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanstatedirectoryfailing"
+      - alert: PointsmanTaskRestarted
+        expr: max by (instance, task) (increase(pointsman_task_restarts_total[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The task {{ $labels.task }} has failed at {{ $labels.instance }}"
+          description: "DNS continues. Look for `daemon.task_restarted` in the log."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmantaskrestarted"
       - alert: PointsmanStoreFailing
         expr: min by (instance) (pointsman_store_healthy) == 0
         labels: {severity: critical}

@@ -1,19 +1,18 @@
 //! `serve`: runs the daemon.
 
+mod listen;
+
 use std::io;
-use std::net::SocketAddr;
 use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_admin::{self as admin, Ports, ServingPorts};
+use pointsman_admin::{self as admin, Ports};
 use pointsman_base::{Diagnostics, FileStamp, show_span};
-use pointsman_config::{Balanced, Carries, Config, Mode};
 use pointsman_control::{self as control, End, Handle, Options, Reloader, UPGRADE_WAIT_DEFAULT};
 use pointsman_decide::Setup;
 use pointsman_decide::view::Status;
-use pointsman_io::{Certificate, PemFiles};
 use pointsman_log::{info, warn};
 use pointsman_serve::Sockets;
 use pointsman_sys::{
@@ -23,6 +22,7 @@ use pointsman_wire::Name;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Sleep, sleep};
 
+use self::listen::Opened;
 use super::args::Common;
 use super::client;
 use super::exit::{Done, Exit};
@@ -79,25 +79,12 @@ pub(super) fn run(common: &Common, log: Format, accepted: &[String]) -> Done {
         );
     }
     sys::raise_descriptor_limit(&setup.config);
-    let (predecessor, mut passed) = match Predecessor::find().map_err(Exit::Missing)? {
+    let (predecessor, passed) = match Predecessor::find().map_err(Exit::Missing)? {
         Some((predecessor, passed)) => (Some(predecessor), passed),
         None => (None, PassedSockets::take().map_err(Exit::Missing)?),
     };
     // Sockets are opened first, so that an address in use or a forbidden port ends the start at once.
-    let sockets = match setup.config.mode {
-        Mode::Observe => None,
-        Mode::Answer | Mode::Act => Some(sockets(&setup.config, &mut passed)?),
-    };
-    let ports = ports(&setup.config, &mut passed)?;
-    let left_over = passed.left_over();
-    // The previous daemon may have listened on addresses that this configuration lacks. Sockets from systemd
-    // would stay open, so that is an error.
-    if predecessor.is_none() && !left_over.is_empty() {
-        return Err(Exit::Missing(format!(
-            "systemd passed sockets for {left_over:?}, which `listen:` does not name"
-        )));
-    }
-    drop(passed);
+    let opened = listen::open(common, &setup.config, passed)?;
     let setup = sys::expect_shared_keys(setup, fetched.is_ok());
     if predecessor.is_some() && !setup.awaits_keys.is_empty() {
         ensure_no_keys_are_lost(common, &setup)?;
@@ -107,7 +94,7 @@ pub(super) fn run(common: &Common, log: Format, accepted: &[String]) -> Done {
     for warning in made.iter() {
         warn!("{warning}");
     }
-    runtime.block_on(serve(common, (setup, start, stamps), signals, (sockets, ports), predecessor, starting))
+    runtime.block_on(serve(common, (setup, start, stamps), signals, opened, predecessor, starting))
 }
 
 /// Refuses to take over from another daemon if a zone would be lost: the other one may serve from memory what
@@ -151,80 +138,11 @@ fn no_signal(why: io::Error) -> Exit {
     Exit::Missing(format!("cannot listen for signals: {why}"))
 }
 
-fn ports(config: &Config, passed: &mut PassedSockets) -> Result<Ports, Exit> {
-    let certificate = config.api.tls.as_ref().map(|files| Certificate::open(PemFiles::from(files)));
-    Ok(Ports {
-        http: config.listen.http.map(|address| port("http", address, passed)).transpose()?,
-        api: config.listen.api.map(|address| port("api", address, passed)).transpose()?,
-        serving: match config.mode {
-            Mode::Observe => ServingPorts::default(),
-            Mode::Answer | Mode::Act => ServingPorts {
-                http: config.listen.serving.map(|address| port("serving", address, passed)).transpose()?,
-                agent_check: config
-                    .listen
-                    .agent_check
-                    .map(|it| port("agent_check", it, passed))
-                    .transpose()?,
-            },
-        },
-        certificate: certificate.transpose().map_err(|why| Exit::Missing(why.to_string()))?,
-    })
-}
-
-fn port(key: &str, address: SocketAddr, passed: &mut PassedSockets) -> Result<std::net::TcpListener, Exit> {
-    let bound = match passed.tcp(address) {
-        Some(listener) => Ok(listener),
-        None => std::net::TcpListener::bind(address),
-    };
-    bound
-        .and_then(|listener| listener.set_nonblocking(true).map(|()| listener))
-        .map_err(|why| Exit::Missing(format!("cannot listen on {address} (`listen: {key}:`): {why}")))
-}
-
-fn sockets(config: &Config, passed: &mut PassedSockets) -> Result<Sockets, Exit> {
-    let threads = config.dns.udp_threads;
-    let (mut udp, mut tcp, mut rest) = (Vec::new(), Vec::new(), Vec::new());
-    for address in &config.listen.dns {
-        let datagrams = passed.udp(*address);
-        match passed.tcp(*address) {
-            Some(streams) if !datagrams.is_empty() => {
-                udp.push(datagrams);
-                tcp.push(streams);
-            }
-            None if datagrams.is_empty() => rest.push(*address),
-            _ => return Err(Exit::Missing(format!("systemd passed only one of UDP and TCP for {address}"))),
-        }
-    }
-    let missing = |why: &dyn std::fmt::Display| Exit::Missing(why.to_string());
-    let mut sockets = Sockets::adopt(udp, tcp, threads)
-        .map_err(|why| missing(&why))?
-        .and(Sockets::bind(&rest, threads).map_err(|why| missing(&why))?);
-    let listen = &config.listen;
-    for (addresses, carries) in [(&listen.tls, Carries::Tls), (&listen.https, Carries::Https)] {
-        for address in addresses {
-            let passed = passed.tcp(*address);
-            sockets.add_listener(*address, carries, None, passed).map_err(|why| missing(&why))?;
-        }
-    }
-    for Balanced { address, from, carries } in &listen.proxy {
-        let passed = passed.tcp(*address);
-        sockets.add_listener(*address, *carries, Some(from), passed).map_err(|why| missing(&why))?;
-    }
-    for address in &listen.quic {
-        let passed = passed.udp(*address).pop();
-        sockets.add_quic(*address, passed).map_err(|why| missing(&why))?;
-    }
-    if let Some(files) = &config.tls {
-        sockets.set_certificate(Certificate::open(PemFiles::from(files)).map_err(|why| missing(&why))?);
-    }
-    Ok(sockets)
-}
-
 async fn serve(
     common: &Common,
     (setup, start, stamps): (Arc<Setup>, Start, Vec<Option<FileStamp>>),
     mut signals: Signals,
-    (mut sockets, ports): (Option<Sockets>, Ports),
+    Opened { mut sockets, ports, listeners }: Opened,
     predecessor: Option<Predecessor>,
     starting: Starting,
 ) -> Done {
@@ -267,23 +185,13 @@ async fn serve(
     }
     // If the daemon has ended, the loop below reports that.
     let _ = reloader.started(start).await;
+    // Before the ports open, so that `/readyz` is right from the start.
+    listeners.report(&handle).await;
+    handle.keep_running("listeners", move |handle| listeners.clone().watch(handle));
     admin::serve_control(&control_socket, succeeds, handle.clone(), Arc::clone(&reloader), metrics.clone())
         .map_err(Exit::Missing)?;
     ports.serve(handle.clone(), Arc::clone(&reloader), metrics).map_err(Exit::Missing)?;
-    tokio::spawn({
-        let reloader = Arc::clone(&reloader);
-        async move {
-            reloader.settle().await;
-            tokio::join!(
-                reloader.watch_config(),
-                reloader.watch_geo(),
-                reloader.watch_zones(),
-                reloader.watch_declared(),
-                reloader.watch_trial(),
-                reloader.watch_conditions()
-            )
-        }
-    });
+    tokio::spawn(watch_files(handle.clone(), Arc::clone(&reloader)));
     if let Some(predecessor) = predecessor {
         let handle = handle.clone();
         tokio::spawn(async move {
@@ -341,6 +249,23 @@ async fn serve(
             }
         }
     }
+}
+
+async fn watch_files(handle: Handle, reloader: Arc<Reloader>) {
+    reloader.settle().await;
+    handle.keep_running("reloads", move |_| {
+        let reloader = Arc::clone(&reloader);
+        async move {
+            tokio::select! {
+                () = reloader.watch_config() => {}
+                () = reloader.watch_geo() => {}
+                () = reloader.watch_zones() => {}
+                () = reloader.watch_declared() => {}
+                () = reloader.watch_trial() => {}
+                () = reloader.watch_conditions() => {}
+            }
+        }
+    });
 }
 
 /// Reports that the daemon stops, and returns the end of `dns.shutdown_delay`; `None` if there is nothing to wait for.

@@ -863,3 +863,68 @@ tests:
               summary: "Region eu-west cannot serve clients: it is unreachable"
               description: "Run `pointsman status` to see the failing layer and where clients are sent."
               runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanregionnothealthy"
+
+  - name: PointsmanDatabaseCommitsLost fires and ends
+    interval: 1m
+    input_series:
+      - {series: 'pointsman_database_loss_timestamp_seconds{cluster="db"}', values: '0 60x70'}
+    alert_rule_test:
+      - {eval_time: 0m, alertname: PointsmanDatabaseCommitsLost, exp_alerts: []}
+      - eval_time: 1m
+        alertname: PointsmanDatabaseCommitsLost
+        exp_alerts:
+          - exp_labels: {severity: critical, cluster: db}
+            exp_annotations:
+              summary: "A failover of db has lost commits"
+              description: "Run `pointsman workflow report` for the count and the saved data."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasecommitslost"
+      - {eval_time: 62m, alertname: PointsmanDatabaseCommitsLost, exp_alerts: []}
+
+  - name: PointsmanListenerFailing fires and ends
+    interval: 1m
+    input_series:
+      - {series: 'pointsman_listener_faults{instance="a"}', values: '0 1 1 1 0'}
+    alert_rule_test:
+      - {eval_time: 0m, alertname: PointsmanListenerFailing, exp_alerts: []}
+      - eval_time: 3m
+        alertname: PointsmanListenerFailing
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: "A listener of a lacks its address, or cannot use its certificate"
+              description: "Run `pointsman status` for the listener and the cause."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanlistenerfailing"
+      - {eval_time: 4m, alertname: PointsmanListenerFailing, exp_alerts: []}
+
+  - name: PointsmanStateDirectoryFailing fires and ends
+    interval: 1m
+    input_series:
+      - {series: 'pointsman_store_healthy{instance="a"}', values: '1x4'}
+      - {series: 'pointsman_state_directory_writable{instance="a"}', values: '1 0 0 0 1'}
+    alert_rule_test:
+      - {eval_time: 0m, alertname: PointsmanStateDirectoryFailing, exp_alerts: []}
+      - eval_time: 3m
+        alertname: PointsmanStateDirectoryFailing
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: "a cannot write to its state directory"
+              description: "Failovers continue through etcd. Check the disk."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanstatedirectoryfailing"
+      - {eval_time: 4m, alertname: PointsmanStateDirectoryFailing, exp_alerts: []}
+
+  - name: PointsmanTaskRestarted fires and ends
+    interval: 1m
+    input_series:
+      - {series: 'pointsman_task_restarts_total{instance="a",task="keys"}', values: '0 1x20'}
+    alert_rule_test:
+      - {eval_time: 0m, alertname: PointsmanTaskRestarted, exp_alerts: []}
+      - eval_time: 1m
+        alertname: PointsmanTaskRestarted
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, task: keys}
+            exp_annotations:
+              summary: "The task keys has failed at a"
+              description: "DNS continues. Look for `daemon.task_restarted` in the log."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmantaskrestarted"
+      - {eval_time: 18m, alertname: PointsmanTaskRestarted, exp_alerts: []}

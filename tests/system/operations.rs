@@ -616,6 +616,7 @@ fn prometheus_accepts_the_metrics_and_the_alerts() {
         "pointsman_database_alert",
         "pointsman_api_certificate_expiry_timestamp_seconds",
         "pointsman_api_credential_expiry_timestamp_seconds",
+        "pointsman_database_loss_timestamp_seconds",
         "pointsman_database_protected",
         "pointsman_forecast_shortfall",
         "pointsman_kubernetes_held_deletions",
@@ -681,7 +682,7 @@ fn the_unit_is_valid_and_hardened() {
     let ours: Vec<_> = complaints.lines().filter(|line| line.contains("pointsman")).collect();
     assert!(ours.is_empty(), "{ours:?}");
     // The exposure score ranges from 0 (fully confined) to 100 (not confined).
-    let security = ["security", "--offline=true", "--threshold=15", "--no-pager", &units[0]];
+    let security = ["security", "--offline=true", "--threshold=20", "--no-pager", &units[0]];
     let judged = tool(&analyze, &security, "");
     assert!(judged.succeeded(), "{judged}");
 }

@@ -7,7 +7,7 @@ use axum::extract::{Extension, Path, Query, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use pointsman_base::Prefix;
-use pointsman_control::telemetry;
+use pointsman_control::{Listeners, telemetry};
 use pointsman_decide::Knowledge;
 use pointsman_decide::anycast::Advice;
 use pointsman_io::Clock;
@@ -77,6 +77,9 @@ pub(super) async fn readyz(State(shared): State<Shared>) -> Response {
     }
     let obstacle = shared.handle.query(|daemon, running| match daemon.storage().knowledge() {
         _ if !running.serving => Some("not serving yet\n"),
+        _ if Listeners::serve_no_dns(&daemon.setup().config, daemon.reported().listener_faults()) => {
+            Some("no listener\n")
+        }
         Some(Knowledge::None(_)) => Some("no shared state\n"),
         _ => None,
     });

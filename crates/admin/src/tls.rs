@@ -68,8 +68,9 @@ impl ApiTls {
 
 async fn follow(handle: Handle, certificate: Arc<Certificate>) {
     loop {
-        gauge!("pointsman_api_certificate_expiry_timestamp_seconds")
-            .set(certificate.ends().as_second() as f64);
+        if let Some(ends) = certificate.ends() {
+            gauge!("pointsman_api_certificate_expiry_timestamp_seconds").set(ends.as_second() as f64);
+        }
         tokio::time::sleep(CHECK_EVERY).await;
         if let Some(files) = &handle.config().api.tls {
             certificate.follow(PemFiles::from(files));

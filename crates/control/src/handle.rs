@@ -7,7 +7,7 @@ use pointsman_base::{Diagnostics, Now, Timestamp};
 use pointsman_config::Config;
 use pointsman_decide::Revocations;
 use pointsman_decide::anycast::Announcement;
-use pointsman_decide::view::Unconfirmed;
+use pointsman_decide::view::{ListenerFault, Unconfirmed};
 use pointsman_decide::{Compiled, Daemon, Event, Lookup, OrderRequest, Reply, ServedKeys, Setup};
 use pointsman_declared::{DeclaredView, Ledger};
 use pointsman_dns::Counts;
@@ -45,6 +45,7 @@ pub(super) enum ControlMessage {
     Relocate(Arc<Setup>, Arc<Setup>, oneshot::Sender<bool>),
     /// Why newer geo databases cannot be loaded; `None` clears the error.
     GeoTrouble(Option<String>),
+    ListenerFaults(Vec<ListenerFault>),
     /// Another configuration, read and validated, with its zones updated and signed, its summary, and who applies it.
     /// The reply lists what the operator must know.
     Reconfigure(Arc<Setup>, Compiled, (String, By), oneshot::Sender<Result<Vec<String>, String>>),

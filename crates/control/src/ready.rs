@@ -12,7 +12,7 @@ use pointsman_decide::{Prospect, ReadinessBasis, Setup};
 use pointsman_io::{Clock, Net};
 use pointsman_log::{info, warn};
 use pointsman_workflow::{Finding, Op, Plan, Readiness};
-use tokio::sync::mpsc;
+use tokio::sync::{Mutex, mpsc};
 
 use super::handle::{Handle, TestRequest, WeakHandle};
 
@@ -30,7 +30,8 @@ const POLL_EVERY: Duration = Duration::from_secs(1);
 pub(super) const REQUESTS_MAX: usize = 64;
 
 /// Tests workflows again and again until the daemon ends.
-pub(super) async fn run(handle: Handle, mut requests: mpsc::Receiver<TestRequest>) {
+pub(super) async fn run(handle: Handle, requests: Arc<Mutex<mpsc::Receiver<TestRequest>>>) {
+    let mut requests = requests.lock().await;
     let weak = WeakHandle::of(handle);
     let mut tester = Tester::default();
     while tester.round(&weak).await.is_some() {

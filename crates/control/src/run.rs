@@ -29,7 +29,7 @@ use pointsman_store::{self as store, SharedStore, Store};
 use pointsman_stored::SharedEvent;
 use pointsman_sys::{Succession, Successor, Systemd};
 use pointsman_table::{Signed, Table};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Mutex, mpsc, oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{MissedTickBehavior, interval, sleep_until};
 
@@ -111,12 +111,14 @@ pub fn start(options: Options) -> (Handle, JoinHandle<End>) {
         beacon: beacon.clone(),
         feed: feed.clone(),
     };
-    tokio::spawn(aliases::run(handle.clone()));
-    tokio::spawn(keys::run(handle.clone()));
-    tokio::spawn(ready::run(handle.clone(), test_requests));
-    tokio::spawn(schedules::run(handle.clone()));
     let (updates, requests) = UpdateQueue::open();
-    tokio::spawn(updates::run(handle.clone(), requests));
+    // The queues outlive a task that panics.
+    let (test_requests, requests) = (Arc::new(Mutex::new(test_requests)), Arc::new(Mutex::new(requests)));
+    handle.keep_running("aliases", aliases::run);
+    handle.keep_running("keys", keys::run);
+    handle.keep_running("readiness", move |handle| ready::run(handle, Arc::clone(&test_requests)));
+    handle.keep_running("schedules", schedules::run);
+    handle.keep_running("updates", move |handle| updates::run(handle, Arc::clone(&requests)));
     let task = tokio::spawn(async move {
         let mut next = (options, None);
         loop {
@@ -218,6 +220,7 @@ struct Control {
     replies: BTreeMap<OrderId, ReplySender>,
     listener: Option<mpsc::UnboundedSender<TraceEvent>>,
     systemd: Systemd,
+    shown_status: String,
     /// When DNS opens at the latest, even if the first round of checks is not over.
     open_at: Mono,
     /// Whether an earlier process left state that is recent enough to serve from.
@@ -246,7 +249,7 @@ impl Control {
         if self.daemon.setup().config.mode == Mode::Observe {
             // No socket is opened in this mode, so the service manager has nothing to wait for.
             self.systemd.ready();
-            self.systemd.status("observing: no DNS is served");
+            self.show_status();
         }
         self.open_if_due();
         self.notify_if_due();

@@ -181,6 +181,18 @@ pub(super) fn describe() {
         "pointsman_state_directory_writable",
         "Whether writes to this site's state directory succeed."
     );
+    describe_gauge!(
+        "pointsman_database_loss_timestamp_seconds",
+        "When lost commits of a database were last counted; 0 if never."
+    );
+    describe_gauge!(
+        "pointsman_listener_faults",
+        "Listening addresses that no interface has, and certificates whose files are unusable."
+    );
+    describe_counter!(
+        "pointsman_task_restarts_total",
+        "Restarts of a background task that ended because of a bug."
+    );
     describe_gauge!("pointsman_store_healthy", "Whether the journal can be written.");
     describe_gauge!(
         "pointsman_config_reload_success",

@@ -16,6 +16,7 @@ use pointsman_serve::{UpdateQueue, UpdateRequest};
 use pointsman_transfer::{Checked, FUDGE, Signer, TsigError, TsigKeys, check};
 use pointsman_update::Sender;
 use pointsman_wire::{Name, Rcode, ShowName, Tsig};
+use tokio::sync::Mutex;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
@@ -100,7 +101,8 @@ fn send(request: UpdateRequest, reply: &[u8], why: Option<(Cause, String)>) -> O
 }
 
 /// Answers updates until the daemon ends.
-pub(super) async fn run(handle: Handle, mut queue: UpdateQueue) {
+pub(super) async fn run(handle: Handle, queue: Arc<Mutex<UpdateQueue>>) {
+    let mut queue = queue.lock().await;
     let weak = WeakHandle::of(handle);
     let (mut pending, mut requests) = (JoinSet::new(), Vec::new());
     let mut logged: HashMap<Cause, Instant> = HashMap::new();

@@ -11,7 +11,7 @@ use pointsman_sign::ZoneView;
 use pointsman_wire::Name;
 use pointsman_workflow::Readiness;
 
-use super::view::Unconfirmed;
+use super::view::{ListenerFault, Unconfirmed};
 
 #[derive(Debug, Default)]
 pub struct ReportedFacts {
@@ -20,6 +20,7 @@ pub struct ReportedFacts {
     readiness: BTreeMap<String, Readiness>,
     pub(super) declared: Option<DeclaredView>,
     geo_trouble: Option<String>,
+    listener_faults: Vec<ListenerFault>,
     unconfirmed: Option<Unconfirmed>,
     /// When a reload was refused, and why: by zone, or `None` for the whole configuration.
     refused_reloads: BTreeMap<Option<Name>, (Timestamp, String)>,

@@ -93,6 +93,9 @@ pub struct Status {
     /// Why a site that shares a store cannot write to its own state directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_trouble: Option<String>,
+    /// The listeners that do not work, or would not after a restart.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub listener_faults: Vec<ListenerFault>,
     /// How much of the shared state this site has; `None` if it shares no store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shared_state: Option<Knowledge>,
@@ -156,6 +159,17 @@ pub struct RefusedReload {
     /// When it was last tried.
     pub since: Timestamp,
     /// Reason, in one line.
+    pub why: String,
+}
+
+/// What is wrong with an address or a certificate of this site.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ListenerFault {
+    /// The address, or the key that configures the certificate.
+    pub listener: String,
+    /// It serves no client. Otherwise an earlier certificate is still in use.
+    pub is_down: bool,
+    /// The cause.
     pub why: String,
 }
 

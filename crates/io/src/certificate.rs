@@ -15,7 +15,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use arc_swap::ArcSwap;
+use arc_swap::ArcSwapOption;
 use pointsman_base::Timestamp;
 use pointsman_config::CertificateFiles;
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -101,7 +101,10 @@ pub fn is_open_to_everybody(key: &Path) -> bool {
 
 /// The certificate in use. Each handshake takes the current one.
 pub struct Certificate {
-    current: ArcSwap<Identity>,
+    /// While there is none, every handshake fails.
+    current: ArcSwapOption<Identity>,
+    /// Why the files were refused when they were last read.
+    fault: ArcSwapOption<String>,
     watched: Mutex<Watched>,
 }
 
@@ -119,8 +122,29 @@ impl Certificate {
     /// Names the file at fault, with the reason.
     pub fn open(files: PemFiles) -> Result<Arc<Self>, Unusable> {
         let stamps = stamps(&files);
-        let current = ArcSwap::from_pointee(Identity::read(&files)?);
-        Ok(Arc::new(Self { current, watched: Mutex::new(Watched { files, stamps }) }))
+        let current = ArcSwapOption::from_pointee(Identity::read(&files)?);
+        Ok(Arc::new(Self {
+            current,
+            fault: ArcSwapOption::empty(),
+            watched: Mutex::new(Watched { files, stamps }),
+        }))
+    }
+
+    /// Like [`open`](Self::open), but unusable files are left to a later [`refresh`](Self::refresh).
+    pub fn open_or_await(files: PemFiles) -> Arc<Self> {
+        Self::open(files.clone()).unwrap_or_else(|why| {
+            let watched = Mutex::new(Watched { stamps: stamps(&files), files });
+            Arc::new(Self {
+                current: ArcSwapOption::empty(),
+                fault: ArcSwapOption::from_pointee(why.to_string()),
+                watched,
+            })
+        })
+    }
+
+    /// Why the files on disk are not in use.
+    pub fn fault(&self) -> Option<String> {
+        self.fault.load().as_deref().cloned()
     }
 
     /// Loads the pair if its files have changed, and returns when the new certificate expires; `None` if
@@ -132,19 +156,25 @@ impl Certificate {
         let mut watched = self.watched.lock().unwrap_or_else(PoisonError::into_inner);
         // Taken before reading, so that a change in between is noticed at the next call.
         let stamps = stamps(&watched.files);
-        if stamps == watched.stamps {
+        let has_changed = std::mem::replace(&mut watched.stamps, stamps) != stamps;
+        // The stamps do not show repaired permissions.
+        if !has_changed && self.fault.load().is_none() {
             return Ok(None);
         }
-        watched.stamps = stamps;
-        let new = Identity::read(&watched.files).map_err(|why| why.to_string())?;
-        let in_use = self.ends();
-        if new.ends <= now && in_use > now {
-            let path = watched.files.certificate.display();
-            return Err(format!("{path}: expired at {}; the one in use lasts until {in_use}", new.ends));
-        }
+        let loaded = self.load(&watched.files, now);
+        self.fault.store(loaded.clone().err().map(Arc::new));
+        if has_changed { loaded.map(Some) } else { Ok(loaded.ok()) }
+    }
+
+    fn load(&self, files: &PemFiles, now: Timestamp) -> Result<Timestamp, String> {
+        let new = Identity::read(files).map_err(|why| why.to_string())?;
         let ends = new.ends;
-        self.current.store(Arc::new(new));
-        Ok(Some(ends))
+        if let Some(in_use) = self.ends().filter(|in_use| ends <= now && *in_use > now) {
+            let path = files.certificate.display();
+            return Err(format!("{path}: expired at {ends}; the one in use lasts until {in_use}"));
+        }
+        self.current.store(Some(Arc::new(new)));
+        Ok(ends)
     }
 
     /// Watches other files from now on; the next [`refresh`](Self::refresh) reads them.
@@ -155,16 +185,16 @@ impl Certificate {
         }
     }
 
-    /// When the certificate in use expires.
-    pub fn ends(&self) -> Timestamp {
-        self.current.load().ends
+    /// When the certificate in use expires; `None` if there is none.
+    pub fn ends(&self) -> Option<Timestamp> {
+        self.current.load().as_ref().map(|it| it.ends)
     }
 }
 
 impl ResolvesServerCert for Certificate {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         // There is one certificate for every name under which clients reach this server.
-        Some(Arc::clone(&self.current.load().key))
+        Some(Arc::clone(&self.current.load().as_ref()?.key))
     }
 }
 
@@ -255,7 +285,7 @@ mod tests {
         directory.put("server.pem", &chain);
         assert!(certificate.refresh(now).unwrap_err().contains("is not the key of"));
         assert_eq!(certificate.refresh(now), Ok(None), "a fault is reported once");
-        assert_eq!(certificate.ends(), year(2031));
+        assert_eq!(certificate.ends(), Some(year(2031)));
         directory.put("server.key", &key);
         assert_eq!(certificate.refresh(now), Ok(Some(year(2032))));
 
@@ -263,7 +293,7 @@ mod tests {
         assert!(certificate.refresh(now).unwrap_err().contains("expired at 2020"));
         std::fs::remove_file(directory.files().key).unwrap();
         assert!(certificate.refresh(now).unwrap_err().contains("server.key"));
-        assert_eq!(certificate.ends(), year(2032));
+        assert_eq!(certificate.ends(), Some(year(2032)));
 
         // An expired certificate is replaced even by another expired one.
         directory.put_pair(2025);

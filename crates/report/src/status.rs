@@ -77,6 +77,7 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
             .disk_trouble()
             .filter(|_| daemon.storage().is_shared())
             .map(str::to_owned),
+        listener_faults: daemon.reported().listener_faults().to_vec(),
         store_behind: daemon.storage().store_summary(now),
         shared_state: daemon.storage().knowledge().cloned(),
         regions,

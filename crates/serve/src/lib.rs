@@ -32,5 +32,5 @@ pub use meter::AnswerMeter;
 pub use secure::renew;
 pub use self_query::query_own_socket;
 pub use server::Server;
-pub use socket::{BindError, Sockets};
+pub use socket::{BindError, Sockets, bind_tcp, is_missing_address};
 pub use update::{UpdateQueue, UpdateRequest, UpdateSender};

@@ -230,14 +230,36 @@ fn bind_both(address: SocketAddr, udp_threads: usize) -> Result<(Vec<Udp>, TcpLi
     Ok((udp.map_err(|error| BindError { address, transport: "UDP", error })?, tcp))
 }
 
-fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
+/// Whether no interface has this address at the moment.
+pub fn is_missing_address(mut address: SocketAddr) -> bool {
+    address.set_port(0);
+    UdpSocket::bind(address).is_err_and(|why| why.kind() == io::ErrorKind::AddrNotAvailable)
+}
+
+/// A missing address is bound too. Its socket begins to work when an interface gets the address.
+fn bind(socket: &Socket, address: SocketAddr) -> io::Result<()> {
+    match socket.bind(&address.into()) {
+        Err(why) if why.kind() == io::ErrorKind::AddrNotAvailable => {
+            // This option applies to IPv6 too.
+            socket.set_freebind_v4(true)?;
+            socket.bind(&address.into())
+        }
+        bound => bound,
+    }
+}
+
+/// Opens a non-blocking listener, even on an address that is [missing](is_missing_address).
+///
+/// # Errors
+/// Those of bind(2).
+pub fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     // Allows a restart while old connections still linger in the kernel.
     socket.set_reuse_address(true)?;
     if address.is_ipv6() {
         socket.set_only_v6(true)?;
     }
-    socket.bind(&address.into())?;
+    bind(&socket, address)?;
     socket.listen(BACKLOG)?;
     socket.set_nonblocking(true)?;
     Ok(socket.into())
@@ -257,7 +279,7 @@ fn bind_quic(address: SocketAddr) -> io::Result<UdpSocket> {
     // The kernel may grant less than this; smaller buffers are no reason not to serve.
     let _ = socket.set_recv_buffer_size(QUEUE_OCTETS);
     let _ = socket.set_send_buffer_size(QUEUE_OCTETS);
-    socket.bind(&address.into())?;
+    bind(&socket, address)?;
     Ok(socket.into())
 }
 
@@ -268,7 +290,7 @@ fn bind_udp(address: SocketAddr) -> io::Result<Udp> {
         socket.set_only_v6(true)?;
     }
     let udp = prepare_udp(socket, address)?;
-    socket2::SockRef::from(&udp.socket).bind(&address.into())?;
+    bind(&socket2::SockRef::from(&udp.socket), address)?;
     Ok(udp)
 }
 
@@ -299,9 +321,6 @@ fn hint(error: &io::Error, address: SocketAddr) -> String {
         ),
         io::ErrorKind::PermissionDenied => {
             &"ports below 1024 require a capability; in the systemd unit: AmbientCapabilities=CAP_NET_BIND_SERVICE"
-        }
-        io::ErrorKind::AddrNotAvailable => {
-            &"no interface has this address; `ip address` lists the available addresses"
         }
         _ => return String::new(),
     };

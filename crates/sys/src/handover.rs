@@ -88,6 +88,7 @@ impl Succession {
         let child = Command::new(&self.program)
             .args(&self.arguments)
             .env(VARIABLE, WAITS_FOR_STAGES)
+            .envs(PassedSockets::are_of_systemd().then_some((super::passed::OF_SYSTEMD, "1")))
             // These variables are meant for this process only (sd_watchdog_enabled(3), sd_listen_fds(3)).
             .env_remove("WATCHDOG_PID")
             .env_remove("LISTEN_PID")

@@ -152,8 +152,12 @@ pub(super) fn load_with(
     let is_used = purpose != Purpose::Analyse;
     let needs_keys = purpose == Purpose::Use || config.state_directory().exists();
     if is_used {
-        for files in config.tls.iter().chain(&config.api.tls).filter(|it| needs_keys || it.key.exists()) {
-            check_certificate(files, &mut diagnostics);
+        for tls in config.tls.iter().chain(&config.api.tls).filter(|it| needs_keys || it.key.exists()) {
+            // A missing file may be a mistyped path, which the saved configuration does not have.
+            let is_missing =
+                [&tls.certificate, &tls.key].iter().any(|it| it.try_exists().is_ok_and(|found| !found));
+            let is_start = purpose == Purpose::Use && matches!(older, Older::Kept);
+            check_certificate(tls, is_start && (!is_missing || files.copy().is_some()), &mut diagnostics);
         }
         super::api::check_client_ca(&config.api, &mut diagnostics);
         check_dropped(&config, older, Clock.now().wall, &mut diagnostics);
@@ -298,8 +302,8 @@ pub fn load_zone(path: &Path, origin: &Name) -> Result<(Zone, Diagnostics), Diag
     parse_zone(&read(path, ZONE_BYTES_MAX)?, path, origin)
 }
 
-/// Checks that the configured certificate can be shown to clients.
-fn check_certificate(files: &CertificateFiles, diagnostics: &mut Diagnostics) {
+/// Checks that the configured certificate can be shown to clients. `can_wait`: only its listeners depend on that.
+fn check_certificate(files: &CertificateFiles, can_wait: bool, diagnostics: &mut Diagnostics) {
     match Identity::read(&PemFiles::from(files)) {
         Ok(identity) if identity.ends() <= Clock.now().wall => {
             diagnostics
@@ -307,6 +311,11 @@ fn check_certificate(files: &CertificateFiles, diagnostics: &mut Diagnostics) {
                 .help("clients that verify certificates will not connect; a renewed certificate is loaded automatically");
         }
         Ok(_) => {}
+        Err(why) if can_wait => {
+            diagnostics
+                .warn(&files.key_place, why.to_string())
+                .help("its listeners refuse all clients until the files are repaired");
+        }
         Err(Unusable::Certificate(why)) => drop(diagnostics.error(&files.certificate_place, why)),
         Err(Unusable::Key(why)) => drop(diagnostics.error(&files.key_place, why)),
     }

@@ -8,6 +8,9 @@ use std::os::fd::OwnedFd;
 
 use socket2::{SockRef, Type};
 
+/// The environment variable that tells a successor about a socket unit.
+pub(super) const OF_SYSTEMD: &str = "POINTSMAN_SOCKET_UNIT";
+
 /// The sockets that were passed in.
 #[derive(Debug, Default)]
 pub struct PassedSockets {
@@ -68,6 +71,11 @@ impl PassedSockets {
     pub fn tcp(&mut self, address: SocketAddr) -> Option<TcpListener> {
         let fits = |listener: &TcpListener| listener.local_addr().is_ok_and(|bound| bound == address);
         self.tcp.iter().position(fits).map(|position| self.tcp.swap_remove(position))
+    }
+
+    /// Whether a socket unit has opened sockets for this process or a predecessor.
+    pub fn are_of_systemd() -> bool {
+        ["LISTEN_FDS", OF_SYSTEMD].iter().any(|name| std::env::var_os(name).is_some())
     }
 
     /// Addresses of the sockets that were not taken, because the configuration does not list them.

@@ -138,6 +138,7 @@ impl Control {
                 // An error means that the client has gone.
                 let _ = reply.send(fits);
             }
+            ControlMessage::ListenerFaults(faults) => self.daemon.set_listener_faults(faults),
             ControlMessage::GeoTrouble(why) => {
                 if let Some(why) = &why {
                     error!(
@@ -149,7 +150,11 @@ impl Control {
             }
             ControlMessage::Upgrade(wait, reply) => self.upgrade(wait, reply),
             ControlMessage::UpgradeObstacle(reply) => drop(reply.send(self.shown_obstacle())),
-            ControlMessage::Established => self.daemon.established(),
+            ControlMessage::Established => {
+                self.daemon.established();
+                // systemd has ignored this process so far.
+                self.shown_status.clear();
+            }
             ControlMessage::Stop => {
                 if !self.is_stopping() {
                     self.systemd.stopping();
@@ -273,6 +278,7 @@ impl Control {
             self.give_up("a DNS thread has ended");
         }
         self.systemd.alive();
+        self.show_status();
         let now = Clock.now();
         let setup = Arc::clone(self.daemon.setup());
         self.signatures.renew(&setup, self.daemon.publisher().image(), now.wall);

@@ -74,7 +74,26 @@ impl Control {
         }
         let _ = self.serving.send(true);
         self.systemd.ready();
-        self.systemd.status(&format!("serving {} addresses", addresses.len()));
+        self.show_status();
+    }
+
+    /// Sets the line that `systemctl status` shows.
+    pub(super) fn show_status(&mut self) {
+        let (config, reported) = (&self.daemon.setup().config, self.daemon.reported());
+        let mut line = match config.mode {
+            Mode::Observe => "observing: no DNS is served".to_owned(),
+            _ if self.server.is_none() => return,
+            _ => format!("serving {} addresses", config.listen.dns.len()),
+        };
+        if reported.refused_reloads().next().is_some() {
+            line += "; files were refused, so a saved configuration is running: see `pointsman status`";
+        }
+        let down = reported.listener_faults().iter().filter(|it| it.is_down);
+        line.extend(down.map(|it| format!("; `{}` serves no clients", it.listener)));
+        if line != self.shown_status {
+            self.systemd.status(&line);
+            self.shown_status = line;
+        }
     }
 
     /// Logs when the site begins and ceases to answer without the shared state.
@@ -112,7 +131,7 @@ impl Control {
         let counts = self.server.as_ref().map_or(self.counts, Server::counts);
         let answers = self.server.as_ref().map(Server::answers).cloned().unwrap_or_default();
         let notified = self.notifier.as_ref().map_or([0; 3], Notifier::counts);
-        let certificate_ends = self.certificate().map(|certificate| certificate.ends());
+        let certificate_ends = self.certificate().and_then(|certificate| certificate.ends());
         let serving = self.server.is_some();
         let journal = self.store.as_ref().map(Store::reader);
         let is_leaving = self.is_stopping() || self.beacon.is_stopping() || self.upgrade.is_some();

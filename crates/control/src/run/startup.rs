@@ -146,6 +146,7 @@ impl Control {
             shared,
             catch_up: if is_retryable { CatchUp::from(now.mono) } else { CatchUp::default() },
             logged_gap: None,
+            shown_status: String::new(),
             replies: BTreeMap::new(),
             listener,
             systemd,

@@ -251,6 +251,7 @@ impl Control {
             | ControlMessage::ChangedAtStart(..)
             | ControlMessage::Saved
             | ControlMessage::GeoTrouble(_)
+            | ControlMessage::ListenerFaults(_)
             | ControlMessage::Keys(..)
             | ControlMessage::Resolved(_)
             | ControlMessage::Ready(_)

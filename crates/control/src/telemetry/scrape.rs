@@ -38,6 +38,7 @@ pub fn refresh(daemon: &Daemon, running: &Running) {
     gauge!("pointsman_automation_enabled").set(bit(daemon.situation().automation().enabled));
     gauge!("pointsman_roles_armed").set(bit(daemon.arming().disarmed().is_none()));
     gauge!("pointsman_state_directory_writable").set(bit(daemon.storage().disk_trouble().is_none()));
+    gauge!("pointsman_listener_faults").set(daemon.reported().listener_faults().len() as f64);
     gauge!("pointsman_store_healthy").set(bit(daemon.storage().store_trouble().is_none()));
     if let Some(ends) = running.certificate_ends {
         gauge!("pointsman_tls_certificate_expiry_timestamp_seconds").set(ends.as_second() as f64);
@@ -281,6 +282,9 @@ fn workflows(daemon: &Daemon, running: &Running) {
 
 fn protection(daemon: &Daemon) {
     for view in daemon.oversight().protection() {
+        let lost = daemon.oversight().last_loss(&view.cluster).map_or(0, |at| at.as_second());
+        gauge!("pointsman_database_loss_timestamp_seconds", "cluster" => view.cluster.clone())
+            .set(lost as f64);
         let Some(protected) = view.protected else { continue };
         set("pointsman_database_protected", &[("cluster", &view.cluster)], protected);
         let since = view.since.map_or(f64::NAN, |since| since.as_second() as f64);

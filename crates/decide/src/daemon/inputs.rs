@@ -92,6 +92,11 @@ impl Daemon {
         self.storage.reload_confirmed(by, now);
     }
 
+    /// Records what is wrong with this site's listeners.
+    pub fn set_listener_faults(&mut self, faults: Vec<view::ListenerFault>) {
+        self.reported.set_listener_faults(faults);
+    }
+
     /// Records why newer geolocation data cannot be loaded; `None`: the newest is in use.
     pub fn geo_in_trouble(&mut self, why: Option<String>) {
         self.reported.geo_in_trouble(why);

@@ -61,6 +61,15 @@ impl ReportedFacts {
         self.unconfirmed.as_ref()
     }
 
+    pub(crate) fn set_listener_faults(&mut self, faults: Vec<view::ListenerFault>) {
+        self.listener_faults = faults;
+    }
+
+    /// See [`Daemon::set_listener_faults`].
+    pub fn listener_faults(&self) -> &[view::ListenerFault] {
+        &self.listener_faults
+    }
+
     pub(crate) fn geo_in_trouble(&mut self, why: Option<String>) {
         self.geo_trouble = why;
     }

@@ -8,7 +8,7 @@ use pointsman_cluster::Standing;
 use pointsman_config::Mode;
 use pointsman_decide::anycast::Cause;
 use pointsman_decide::oversight::AlertKind;
-use pointsman_decide::view::{GroupView, RegionView, SiteView, Status};
+use pointsman_decide::view::{GroupView, ListenerFault, RegionView, SiteView, Status};
 use pointsman_decide::{EvenIf, Gap, Knowledge, OrderKind, in_place_of_refused, suggested};
 use pointsman_geo::LATENCY_KIND;
 use pointsman_latency::STALE_AFTER;
@@ -105,6 +105,16 @@ fn this_site(status: &Status) -> Vec<Problem> {
     let mut found = Vec::new();
     if !status.serving && status.mode != Mode::Observe {
         found.push(problem(Warning, "this site does not serve DNS yet").affecting_clients(true));
+    }
+    for ListenerFault { listener, is_down, why } in &status.listener_faults {
+        let fault = match is_down {
+            true => problem(Critical, &format!("`{listener}` serves no clients")),
+            false => problem(
+                Warning,
+                &format!("`{listener}` keeps its earlier certificate until the next restart"),
+            ),
+        };
+        found.push(fault.because(why).affecting_clients(*is_down));
     }
     if let Some(why) = &status.blind {
         let blind = problem(Critical, "this site is blind (it assumes that its own network has failed)");

@@ -1,6 +1,6 @@
 //! Collects losses from the outcomes of calls, and reports them.
 
-use pointsman_base::Now;
+use pointsman_base::{Now, Timestamp};
 use pointsman_routing::Setup;
 use pointsman_workflow::{ARCHIVE_GAP, Call, ExecutionView, ONLY_THERE, Op, Outcome};
 
@@ -50,6 +50,15 @@ impl Oversight {
                 events.push(Event::Database { cluster, what, description: message });
             }
         }
+    }
+
+    /// When lost transactions of a cluster were last counted.
+    pub fn last_loss(&self, cluster: &str) -> Option<Timestamp> {
+        let counts = self.losses.counted.iter().flat_map(|(_, counts)| counts);
+        counts
+            .filter(|it| it.cluster == cluster && (it.transactions > 0 || it.at_least))
+            .map(|it| it.at)
+            .max()
     }
 
     /// Adds the counted losses to the executions that they belong to.
