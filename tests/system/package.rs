@@ -101,8 +101,10 @@ fn the_package_installs_upgrades_and_removes_cleanly() {
     debian.run("echo '# mine' >> /etc/pointsman/pointsman.yaml");
     debian.run("apt-get install -qy --reinstall ./pointsman.deb");
     assert!(debian.run("tail -1 /etc/pointsman/pointsman.yaml").contains("# mine"));
-    debian.run("apt-get purge -qy pointsman");
-    for path in ["/etc/pointsman", "/var/lib/pointsman", "/usr/bin/pointsman", "/usr/share/doc/pointsman"] {
+    debian.run("mkdir -p /var/lib/pointsman/keys && touch /var/lib/pointsman/keys/zone");
+    assert!(debian.run("apt-get purge -qy pointsman 2>&1").contains("/var/lib/pointsman is kept"));
+    assert!(debian.has("/var/lib/pointsman/keys/zone"));
+    for path in ["/etc/pointsman", "/usr/bin/pointsman", "/usr/share/doc/pointsman"] {
         assert!(!debian.has(path), "{path} is left behind");
     }
 }
