@@ -1,5 +1,6 @@
 //! `probe`: runs configured checks once, without a daemon, and shows what they see.
 
+use std::cell::LazyCell;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use pointsman_cluster::{
     Judgement, Linearizable, LinearizableResult, Memory, NodeView, Round, Standing, judge,
 };
 use pointsman_config::{CheckKind, Config};
-use pointsman_decide::view::Status;
+use pointsman_decide::view::{CheckView, Status};
 use pointsman_health::{Finding, Sample, Verdict};
 use pointsman_io::{Clock, Net, Note, show};
 use pointsman_probe as probe;
@@ -55,10 +56,14 @@ pub(super) fn run(common: &Common, names: &[String]) -> Done {
     let runtime = runtime.map_err(|why| Exit::Missing(format!("cannot probe: {why}")))?;
     let (mut worst, mut objects) = (End::Passed, Vec::new());
     let (net, config) = (Net::new(), Arc::new(config));
+    let status = LazyCell::new(|| client::get::<Status>(common, "/v1/status", &[]).ok());
     for (n, one) in wanted.into_iter().enumerate() {
         let (end, text, object) = match one {
             Wanted::Check(id) if config.checks[id].kind.is_passive() => reported_verdict(common, &config, id),
-            Wanted::Check(id) => runtime.block_on(check(&net, &config, id)),
+            Wanted::Check(id) => {
+                let result = runtime.block_on(check(&net, &config, id));
+                compared(result, status.as_ref().and_then(|status| view_of(status, config.checks.name(id))))
+            }
             Wanted::Group(id) => runtime.block_on(group(&net, &config, id)),
             Wanted::Load(id) => load(&config, id, probe_load::measure(common, &runtime, &net, &config, id)),
         };
@@ -186,11 +191,7 @@ fn reported_verdict(common: &Common, config: &Config, id: CheckId) -> (End, Stri
     let name: &str = config.checks.name(id);
     let kind = &config.checks[id].kind;
     let status = client::get::<Status>(common, "/v1/status", &[]);
-    let view = status.map(|status| {
-        let of_regions = status.regions.into_iter().flat_map(|region| region.checks);
-        let places = status.services.into_iter().flat_map(|service| service.places);
-        of_regions.chain(places.flat_map(|place| place.checks)).find(|check| check.name == name)
-    });
+    let view = status.map(|status| view_of(&status, name));
     let (verdict, description) = match view {
         Ok(Some(view)) => (view.verdict, view.newest.unwrap_or(view.reason)),
         Ok(None) => (Verdict::Unknown, "the running daemon has a different configuration".to_owned()),
@@ -218,6 +219,27 @@ fn reported_verdict(common: &Common, config: &Config, id: CheckId) -> (End, Stri
         "words": description,
         "told": how,
     });
+    (end, text, object)
+}
+
+fn view_of(status: &Status, name: &str) -> Option<CheckView> {
+    let of_regions = status.regions.iter().flat_map(|region| &region.checks);
+    let places = status.services.iter().flat_map(|service| &service.places);
+    of_regions.chain(places.flat_map(|place| &place.checks)).find(|check| check.name == name).cloned()
+}
+
+/// Adds the daemon's verdict if only one of the two passes. The daemon has another user, environment and sandbox.
+fn compared(
+    (end, mut text, mut object): (End, String, Value),
+    daemon: Option<CheckView>,
+) -> (End, String, Value) {
+    if let Some(view) = daemon.filter(|it| (it.verdict == Verdict::Pass) != (end == End::Passed)) {
+        let (verdict, words) = (view.verdict.as_str(), view.newest.unwrap_or(view.reason));
+        text += &format!(
+            "  the running daemon, with its own user and sandbox, has another result\n  {verdict}: {words}\n"
+        );
+        object["daemon"] = json!({"finding": verdict, "words": words});
+    }
     (end, text, object)
 }
 
