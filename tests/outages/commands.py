@@ -42,6 +42,11 @@ def until(what: str, condition: Callable[[], object], seconds: float = 90, inter
     raise StepError(f"waited {seconds:.0f} s for {what}{last_error}")
 
 
+def expect(what: str, condition: object) -> None:
+    if not condition:
+        raise StepError(f"expected {what}")
+
+
 def in_parallel(action: Callable[[T], object], items: list[T]) -> None:
     with ThreadPoolExecutor(len(items)) as pool:
         list(pool.map(action, items))

@@ -71,6 +71,10 @@ class Host:
         network.detach(self.node)
         remove_cgroup(self._group)
 
+    def set_paused(self, paused: bool) -> None:
+        """Stops all processes, including systemd. The clocks continue."""
+        (self._group / "cgroup.freeze").write_text(str(int(paused)))
+
     def shell(self, script: str, stdin: str = "", check: bool = True) -> str:
         """Runs commands as root, and returns their standard output."""
         output = ""

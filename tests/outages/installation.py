@@ -12,7 +12,7 @@ from application import WEB_PORT
 from commands import StepError, in_parallel, until
 from hosts import Host
 from infrastructure import PASSWORD, PSQL, etcd_url
-from lab import HTTP_PORT, POSTGRESQL_UNIT, Lab
+from lab import HTTP_PORT, Lab
 from layouts import DATABASES, OFFICE, RESOLVER, SERVICE_NAME, WEB_SERVERS, WRITER
 from pager import PAGER_PORT
 
@@ -41,8 +41,9 @@ def install(lab: Lab) -> None:
     in_parallel(lambda host: install_agent(lab, host), lab.databases)
     for step in steps:
         follow(lab, step)
-    if lab.guards:
-        install_guards(lab)
+    # `init` prints the command only if it knows of etcd.
+    if lab.guards and len(lab.sites) == 1:
+        in_parallel(lambda host: install_guard(lab, host), lab.databases)
     infrastructure.start_prometheus(lab)
 
 
@@ -61,7 +62,7 @@ def run_init(lab: Lab) -> list[PrintedStep]:
     if len(lab.sites) > 1:
         options.append(f"--etcd {','.join(map(etcd_url, lab.sites))}")
     lab.sites[0].write("/root/admin.password", PASSWORD)
-    output = lab.sites[0].shell(f"mv {CONFIGURATION} /root; pointsman init database -o json {' '.join(options)}")
+    output = lab.sites[0].shell(f"umask 027; pointsman init database -o json {' '.join(options)}")
     steps: list[PrintedStep] = json.loads(output)["steps"]
     return steps
 
@@ -77,6 +78,11 @@ def follow(lab: Lab, step: PrintedStep) -> None:
         lab.until_calm()
         # The readiness test times out at this distance. Only the scenario `no-fault` should fail for that.
         until("`doctor` to find no error", lambda: site.shell(f"{command} --skip workflows"), seconds=45, interval=3)
+    elif command.startswith("pointsman guard"):
+        host = next(host for host in lab.databases if host.node.domain_name in step["text"])
+        host.append("/etc/hosts", "".join(f"{it.node.address} {it.node.name}\n" for it in lab.sites))
+        if lab.guards:
+            host.shell(command)
     elif command:
         site.shell(f"cd {DIRECTORY}; export PGPASSWORD={PASSWORD}\n{command}")
     elif step["text"].startswith("Copy this directory to the other sites"):
@@ -135,24 +141,12 @@ def install_agent(lab: Lab, host: Host) -> None:
     host.shell(f"systemctl enable --now {unit}")
 
 
-def install_guards(lab: Lab) -> None:
-    """docs/how-to/guard-a-database.md"""
-    logging.info("installing the guards")
+def guard_options(lab: Lab) -> str:
     options = " ".join(f"--ask http://{site.node.address}:{HTTP_PORT}" for site in lab.sites)
-    if len(lab.sites) > 1:
-        options += f" --site {lab.sites[0].node.name}"
+    return f"{options} --site {lab.sites[0].node.name}" if len(lab.sites) > 1 else options
 
-    def install_guard(host: Host) -> None:
-        unit = "pointsman-guard.service"
-        arguments = {"guard db eu-west": f"guard db {host.node.place.value} {options}"}
-        host.write(f"{UNITS}/{unit}", manual.edited(manual.example(host, unit), arguments))
-        drop_in = manual.code_block(host, "guard-a-database", "BindsTo")
-        host.write(f"{UNITS}/{POSTGRESQL_UNIT}.service.d/override.conf", drop_in)
-        host.shell(f"systemctl daemon-reload; systemctl enable --now {unit}")
-        until("the guarded server", lambda: host.shell("pg_isready"))
 
-    # The drop-in stops the running writer until its guard is ready, which could start a failover.
-    lab.sites[0].shell("pointsman automation off --expires 1h --reason 'installing guards'")
-    in_parallel(install_guard, lab.databases)
-    lab.until_calm()
-    lab.sites[0].shell("pointsman automation on --reason 'guards are installed'")
+def install_guard(lab: Lab, host: Host) -> None:
+    """docs/how-to/guard-a-database.md"""
+    changes = {"eu-west": host.node.place.value, "--ask http://lon1.example.com:8053": guard_options(lab)}
+    host.shell(manual.edited(manual.code_block(host, "guard-a-database", "--install"), changes))

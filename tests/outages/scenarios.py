@@ -6,7 +6,9 @@ from dataclasses import dataclass
 import credentials
 import disks
 import faults
+import guards
 import history
+import units
 from application import Health
 from faults import Fault, briefly, cut_off, follower_site, link_cut, outer_site, powered_off
 from judge import Flag, Outcome
@@ -144,6 +146,42 @@ SCENARIOS = [
         "client certificate expired",
         layouts=(Layout.ONE_SITE,),
         during=credentials.client_certificate_required,
+    ),
+    Scenario(
+        "guard-maintained",
+        guards.maintained,
+        (Outcome.STAY, None),
+        after=(guards.released_units, guards.released_units_replaced, guards.server_restarted),
+    ),
+    *(
+        Scenario(
+            f"guard-{name}",
+            guards.cut_off_with(signal),
+            (Outcome.MOVE, None),
+            WRITER_IS_SILENT,
+            layouts=(Layout.ONE_SITE,),
+            after=(guards.in_each_phase(signal),),
+        )
+        for name, signal in [("killed", "KILL"), ("frozen", "STOP")]
+    ),
+    Scenario(
+        "guard-released", faults.writer_cut_off, (Outcome.MOVE, None), WRITER_IS_SILENT, after=(guards.released_units,)
+    ),
+    Scenario(
+        "guard-bypassed",
+        faults.writer_cut_off,
+        (Outcome.ASK, None),
+        WRITER_IS_SILENT,
+        after=(guards.server_outside_its_unit,),
+    ),
+    Scenario("guard-host-paused", guards.host_paused, (Outcome.MOVE, None), WRITER_IS_SILENT),
+    Scenario(
+        "units",
+        faults.writer_killed,
+        (None, Outcome.ASK),
+        WRITER_REFUSES,
+        layouts=(Layout.ONE_SITE,),
+        after=units.EVENTS,
     ),
     Scenario("password-rotated", credentials.password_rotated, (Outcome.STAY, None), "password"),
     Scenario("check-mistyped", faults.check_mistyped, (Outcome.DOUBT, None), "check that has never passed"),

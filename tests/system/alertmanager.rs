@@ -61,7 +61,11 @@ receivers:
         {more}
 "
     );
-    site.write("alertmanager.yml", &text);
+    start_with(site, &text)
+}
+
+fn start_with(site: &Deployment, configuration: &str) -> Program {
+    site.write("alertmanager.yml", configuration);
     let directory = site.daemon.directory();
     let mut command = Command::new(program());
     command
@@ -169,4 +173,36 @@ fn truncated_alerts_or_refused_webhooks_make_health_unknown() {
         alert(&site, "Other", region, true);
     }
     until_west(&site, "healthy", "");
+}
+
+#[test]
+fn the_shipped_rules_hide_only_the_consequences_of_an_outage() {
+    let site = Deployment::new("inhibition", &[]).with_port("alertmanager");
+    let _alertmanager = start_with(&site, include_str!("../../config/prometheus/alertmanager.yml"));
+    let alerts = [
+        ("RegionNotHealthy", "region", "west", true),
+        ("ServiceNotHealthy", "region", "west", false),
+        ("ServiceNotHealthy", "region", "east", true),
+        ("ObligationsOpen", "region", "west", false),
+        ("DatabaseNoWriter", "cluster", "db", true),
+        ("DatabaseUnprotected", "cluster", "db", false),
+        ("DatabaseCommitsLost", "cluster", "db", true),
+        ("WorkflowPaused", "workflow", "failover", true),
+        ("FailoverStalled", "workflow", "failover", false),
+    ];
+    let mut expected = Vec::new();
+    for (name, label, value, pages) in alerts {
+        let name = format!("Pointsman{name}");
+        assert!(include_str!("../../config/prometheus/alerts.yml").contains(&format!("alert: {name}\n")));
+        let labels = json!({"alertname": name, "severity": "critical", label: value});
+        post(&site, "/api/v2/alerts", &json!([{"labels": labels}]));
+        expected.extend(pages.then_some(labels));
+    }
+    until("one group with the causes", PATIENCE, || {
+        let (_, body) = ask(&site, "GET", "/api/v2/alerts/groups?inhibited=false", "").unwrap();
+        let groups: Value = serde_json::from_str(&body).unwrap();
+        groups[0]["alerts"].as_array().is_some_and(|shown| {
+            shown.len() == expected.len() && shown.iter().all(|it| expected.contains(&it["labels"]))
+        })
+    });
 }

@@ -2,6 +2,8 @@
 //! another server takes over, and no approval is needed.
 #![allow(clippy::unwrap_used, clippy::print_stderr, reason = "tests")]
 
+mod installed;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -91,6 +93,23 @@ fn units(daemon: &Daemon, net: &Net, server: &str, arguments: &str) -> [(&'stati
     [(GUARD, guard), (SERVER, server)]
 }
 
+fn postgres_cluster(eu: &Postgres, us: &Postgres) -> String {
+    format!(
+        "postgres: {{across: {{eu: [{} user=pointsman], us: [{} user=pointsman]}}, password: {{file: points}}}}",
+        eu.place(),
+        us.place()
+    )
+}
+
+fn mysql_cluster(eu: &Server, us: &Server) -> String {
+    format!(
+        "mysql: {{across: {{eu: ['{}'], us: ['{}']}}, user: pointsman, password: {{file: points}}, tls: {{ca: '{}'}}}}",
+        eu.address(),
+        us.address(),
+        eu.ca().display()
+    )
+}
+
 #[test]
 fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
     let _alone = Systemd::turn();
@@ -103,11 +122,7 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
     us.sql("ALTER SYSTEM SET wal_receiver_timeout = '5s'");
     us.sql("SELECT pg_reload_conf()");
     let mut daemon = Daemon::prepare("guard");
-    let cluster = format!(
-        "postgres: {{across: {{eu: [{} user=pointsman], us: [{} user=pointsman]}}, password: {{file: points}}}}",
-        eu.place(),
-        us.place()
-    );
+    let cluster = postgres_cluster(&eu, &us);
     configure(&daemon, &net, &etcd, &cluster, [&eu, &us].map(|server| server.target().address));
     net.host(SITE).run(|| daemon.start());
 
@@ -250,12 +265,7 @@ fn is_stopped_and_comes_back_read_only(kind: &Kind) {
     let etcd = Etcd::start_on(&[net.host(SITE)]);
     let [eu, us] = &mut Server::cluster_on(kind, &[net.host(EU), net.host(US)])[..] else { panic!("two") };
     let mut daemon = Daemon::prepare("guard-mysql");
-    let cluster = format!(
-        "mysql: {{across: {{eu: ['{}'], us: ['{}']}}, user: pointsman, password: {{file: points}}, tls: {{ca: '{}'}}}}",
-        eu.address(),
-        us.address(),
-        eu.ca().display()
-    );
+    let cluster = mysql_cluster(eu, us);
     configure(&daemon, &net, &etcd, &cluster, [eu.address(), us.address()]);
     // No agent runs there: with guards, the daemon has to do it.
     let agent = "agents: {beside: {url: 'http://127.0.0.1:9', token: {file: points}, carries: [database]}}\n";

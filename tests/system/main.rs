@@ -50,6 +50,7 @@ mod harness;
 mod helm;
 mod included;
 mod invalid_start;
+mod partial_failure;
 mod hints;
 mod history;
 mod keys;

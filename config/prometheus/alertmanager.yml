@@ -1,0 +1,31 @@
+# Makes one outage page once. Merge the inner route and the rules into your alertmanager.yml, with your own receiver.
+receivers:
+  - name: on-call
+
+route:
+  receiver: on-call
+  routes:
+    # The alerts about a region, its database and its workflow share no label, so they form one group.
+    - matchers: ['alertname=~"Pointsman.*"']
+      group_by: [severity]
+      group_wait: 30s
+      group_interval: 2m
+
+# A cause hides its consequences. Nothing hides a question, lost commits or a second writer.
+inhibit_rules:
+  - source_matchers: ['alertname="PointsmanRegionNotHealthy"']
+    target_matchers:
+      - alertname=~"Pointsman(ServiceNotHealthy|Pool.*|RegionDegraded|RegionHeld|LoadStale|SiteOutvoted|ObligationsOpen)"
+    equal: [region]
+  - source_matchers: ['alertname="PointsmanDatabaseNoWriter"']
+    target_matchers:
+      - alertname=~"Pointsman(DatabaseUnprotected|DatabaseWriterCrashing|DatabaseStandbysStranded|ClientsMisdirected)"
+    equal: [cluster]
+  - source_matchers: ['alertname="PointsmanWorkflowPaused"']
+    target_matchers: ['alertname=~"Pointsman(FailoverStalled|WorkflowBlocked|WorkflowNotReady)"']
+    equal: [workflow]
+  - source_matchers: ['alertname="PointsmanFailoverStalled"']
+    target_matchers: ['alertname=~"Pointsman(WorkflowBlocked|WorkflowNotReady)"']
+    equal: [workflow]
+  - source_matchers: ['alertname="PointsmanNoSiteLeads"']
+    target_matchers: ['alertname=~"Pointsman(StoreFailing|SiteAway)"']

@@ -1,0 +1,177 @@
+"""Maintenance and faults of the writer's guard."""
+
+import base64
+import itertools
+import json
+import logging
+import random
+import time
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, nullcontext
+from http.client import HTTPConnection
+from pathlib import Path
+
+import manual
+import network
+from commands import expect, until
+from faults import Fault, writer_cut_off
+from history import Event
+from infrastructure import PSQL
+from installation import UNITS, guard_options, install_guard
+from lab import POSTGRESQL_UNIT, Lab
+from layouts import WRITER
+
+GUARD = "pointsman-guard-db"
+RELEASED = Path(__file__).parents[1] / "released/guard"
+DROP_INS = f"{UNITS}/{POSTGRESQL_UNIT}.service.d"
+# The commands that bring the guard into each of its phases.
+PHASES = {
+    "starting": f"systemctl stop {GUARD}; systemctl start --no-block {GUARD}; sleep 2",
+    "registering": f"systemctl restart {GUARD}",
+    "stopping": f"systemctl stop --no-block {GUARD}",
+    "slow shutdown": f"systemctl stop --no-block {POSTGRESQL_UNIT}; sleep 1",
+}
+
+
+def postmaster(lab: Lab) -> str:
+    """The writer's oldest process; empty if none is left."""
+    return lab.hosts[WRITER].shell("pgrep --oldest --exact postgres || true").strip()
+
+
+def keys_in_etcd(lab: Lab) -> set[str]:
+    """The kinds of keys about the writer's guard, such as `guard` and `lease`."""
+    site, prefix = lab.sites[0].node, f"guards/db/{WRITER.place.value}/"
+    with network.inside(site), closing(HTTPConnection(site.address, 2379, timeout=10)) as http:
+        http.request("POST", "/v3/kv/range", json.dumps({"key": "AA==", "range_end": "AA==", "keys_only": True}))
+        keys = [base64.b64decode(pair["key"]).decode() for pair in json.load(http.getresponse())["kvs"]]
+    return {key.partition(prefix)[2].partition("/")[0] for key in keys if prefix in key}
+
+
+def until_guarded(lab: Lab) -> None:
+    until(
+        "the guarded writer", lambda: {"guard", "lease"} <= keys_in_etcd(lab) and lab.hosts[WRITER].shell("pg_isready")
+    )
+
+
+def until_reported(lab: Lab, command: str, text: str) -> None:
+    until(f"`{command}` to say `{text}`", lambda: text in lab.sites[0].shell(command, check=False), interval=3)
+
+
+@contextmanager
+def without_automation(lab: Lab) -> Iterator[None]:
+    lab.sites[0].shell("pointsman automation off --expires 1h --reason maintenance")
+    yield
+    lab.until_calm()
+    lab.sites[0].shell("pointsman automation on --reason 'maintenance is over'")
+
+
+def uninstall(lab: Lab) -> None:
+    lab.hosts[WRITER].shell(manual.code_block(lab.hosts[WRITER], "guard-a-database", "--uninstall"))
+    expect("etcd to have no record of a removed guard", "guard" not in keys_in_etcd(lab))
+
+
+@contextmanager
+def maintained(lab: Lab) -> Iterator[None]:
+    host, before = lab.hosts[WRITER], postmaster(lab)
+    uninstall(lab)
+    host.shell("install -m 600 /etc/pointsman/pointsman.yaml /etc/pointsman/private.yaml")
+    failing = f"pointsman guard db eu-west --install {guard_options(lab)} -c /etc/pointsman/private.yaml 2>&1"
+    expect("an unreadable configuration to be noticed", "was undone" in host.shell(failing, check=False))
+    expect("no drop-in to be left", not list(host.path(DROP_INS).iterdir()))
+    for _ in range(2):
+        install_guard(lab, host)
+    host.shell(f"systemctl restart {GUARD}")
+    until_guarded(lab)
+    expect("the writer to keep running", postmaster(lab) == before)
+    yield
+
+
+def server_restarted(lab: Lab, _: random.Random) -> None:
+    host = lab.hosts[WRITER]
+    host.shell(PSQL, stdin="CREATE UNLOGGED TABLE cache AS SELECT generate_series(1, 1000)")
+    host.shell(f"systemctl restart {POSTGRESQL_UNIT}")
+    expect("a clean shutdown", host.shell(PSQL, stdin="SELECT count(*) FROM cache").strip() == "1000")
+
+
+def released_units(lab: Lab, _: random.Random) -> None:
+    host = lab.hosts[WRITER]
+    with without_automation(lab):
+        uninstall(lab)
+        unit = manual.localised((RELEASED / "pointsman-guard.service").read_text())
+        host.write(
+            f"{UNITS}/pointsman-guard.service", manual.edited(unit, {"eu-west": f"eu-west {guard_options(lab)}"})
+        )
+        host.write(f"{DROP_INS}/override.conf", (RELEASED / "override.conf").read_text())
+        host.shell(f"systemctl stop {POSTGRESQL_UNIT}; systemctl daemon-reload; systemctl enable --now pointsman-guard")
+        until_guarded(lab)
+    until_reported(lab, "pointsman doctor", "BindsTo")
+
+
+def released_units_replaced(lab: Lab, _: random.Random) -> None:
+    host, before = lab.hosts[WRITER], postmaster(lab)
+    with without_automation(lab):
+        host.shell(f"rm {DROP_INS}/override.conf; {manual.code_block(host, 'guard-a-database', 'disable --now')}")
+        install_guard(lab, host)
+    expect("the writer to keep running", postmaster(lab) == before)
+
+
+def server_outside_its_unit(lab: Lab, _: random.Random) -> None:
+    start = "systemd-run --scope pg_ctlcluster --skip-systemctl-redirect 15 main start"
+    lab.hosts[WRITER].shell(f"systemctl stop {POSTGRESQL_UNIT}; {start}")
+    until_reported(lab, "pointsman workflow ready", f"runs outside {POSTGRESQL_UNIT}")
+
+
+def signal_command(signal: str) -> str:
+    return f"systemctl kill --kill-whom=main --signal={signal} {GUARD}"
+
+
+def interrupt(lab: Lab, phase: str, signal: str, is_cut: bool) -> None:
+    """A promotion relies on a record without a lease, so the writer must be gone before etcd shows that."""
+    logging.info("SIG%s in the phase `%s`, %s a partition", signal, phase, "with" if is_cut else "without")
+    host, before = lab.hosts[WRITER], postmaster(lab)
+    # A guard that is cut off cannot finish a restart.
+    first, then = (PHASES[phase], ":") if phase in {"starting", "registering"} else (":", PHASES[phase])
+    host.shell(first)
+    with writer_cut_off(lab) if is_cut else nullcontext():
+        host.shell(f"{then}; {signal_command(signal)} || true")
+        time.sleep(1)
+        while "guard" in (keys := keys_in_etcd(lab)) and postmaster(lab) == before:
+            expect("the writer to stop before its lease ends", "lease" in keys)
+            time.sleep(0.5)
+        expect("the writer to outlive a guard without a record", phase != "starting" or postmaster(lab) == before)
+    host.shell(signal_command("CONT"), check=False)
+    until("the units to start", lambda: host.shell(f"systemctl start {GUARD} {POSTGRESQL_UNIT}; echo started"))
+    until_guarded(lab)
+
+
+def in_each_phase(signal: str) -> Event:
+    def guard_interrupted(lab: Lab, _: random.Random) -> None:
+        host = lab.hosts[WRITER]
+        host.write(
+            f"{DROP_INS}/slow.conf", "[Service]\nExecStop=\nExecStop=sh -c 'tail --pid=$$MAINPID -f /dev/null'\n"
+        )
+        host.shell("systemctl daemon-reload")
+        with without_automation(lab):
+            for phase, is_cut in itertools.product(PHASES, [False, True]):
+                interrupt(lab, phase, signal, is_cut)
+        host.shell(f"rm {DROP_INS}/slow.conf; systemctl daemon-reload")
+
+    return guard_interrupted
+
+
+def cut_off_with(signal: str) -> Fault:
+    @contextmanager
+    def fault(lab: Lab) -> Iterator[None]:
+        with writer_cut_off(lab):
+            lab.hosts[WRITER].shell(signal_command(signal))
+            yield
+
+    return fault
+
+
+@contextmanager
+def host_paused(lab: Lab) -> Iterator[None]:
+    with writer_cut_off(lab):
+        lab.hosts[WRITER].set_paused(True)
+        yield
+    lab.hosts[WRITER].set_paused(False)

@@ -1,0 +1,141 @@
+//! The units of `guard --install` under a user's systemd. `make outages` runs the command itself.
+
+use std::path::Path;
+
+use super::{EU, GUARD, PATIENCE, SERVER, SITE, US, configure};
+use crate::common::daemon::{BINARY, Daemon};
+use crate::common::etcd::Etcd;
+use crate::common::mysql_pair::{Kind, Server};
+use crate::common::net::Net;
+use crate::common::postgres::Postgres;
+use crate::common::systemd::Systemd;
+use crate::common::until;
+
+struct Trial<'a> {
+    systemd: Systemd,
+    etcd: &'a Etcd,
+    daemon: &'a Daemon,
+}
+
+impl<'a> Trial<'a> {
+    /// Starts the guard beside a server that runs outside its unit.
+    fn start(net: &Net, etcd: &'a Etcd, daemon: &'a Daemon, server: &str, arguments: &str) -> Self {
+        let config = daemon.config().display().to_string();
+        let guard = format!(
+            include_str!("../../../src/cli/guard/guard.service"),
+            command = format!("{BINARY} guard shop-db eu --unit {SERVER} {arguments} --config {config}"),
+            server = SERVER,
+            user = "root",
+            directory = "guard",
+            marker = "%t/guard/vouching",
+            watchdog = 3,
+            stop_timeout = 2,
+        );
+        let drop_in = format!(include_str!("../../../src/cli/guard/server.conf"), guard = GUARD);
+        // A user's manager lacks some settings, and the test starts the server itself.
+        let guard: String = guard
+            .split_inclusive('\n')
+            .filter(|line| !["User", "Protect", "OOM", "Wants"].iter().any(|it| line.starts_with(it)))
+            .collect();
+        let units = [(GUARD, guard), (SERVER, format!("{drop_in}ExecStart={server}\n"))];
+        let units = units.map(|(name, text)| (name, text.replace("systemctl ", "systemctl --user ")));
+        let trial = Self { systemd: Systemd::start(&net.host(EU), &units), etcd, daemon };
+        until("automation to be off", PATIENCE, || {
+            daemon.cli(&["automation", "off", "--expires", "10m", "--reason", "restarts"]).succeeded()
+        });
+        trial.ctl(&["start", GUARD]);
+        trial.until_unverified();
+        trial
+    }
+
+    #[track_caller]
+    fn ctl(&self, arguments: &[&str]) -> String {
+        let (succeeded, output) = self.systemd.ctl(arguments);
+        assert!(succeeded, "{arguments:?}: {output}");
+        output
+    }
+
+    fn has_key(&self, kind: &str) -> bool {
+        let (succeeded, keys) = self.etcd.ctl(0, &["get", "--prefix", "--keys-only", "/"]);
+        assert!(succeeded);
+        keys.contains(&format!("/eu/{kind}/"))
+    }
+
+    fn until_unverified(&self) {
+        until("readiness to name the cause", PATIENCE, || {
+            self.daemon.cli(&["workflow", "ready"]).out.contains(&format!("runs outside {SERVER}"))
+        });
+        assert!(!self.has_key("guard"));
+    }
+
+    fn until_guarded(&self) {
+        until("the guard to vouch", PATIENCE, || self.has_key("guard") && self.has_key("lease"));
+    }
+
+    /// Restarts the guard, and then ends it with a signal. `until_writer` waits for the started server.
+    fn restart_and_signal(&self, signal: &str, until_writer: impl Fn()) {
+        self.until_guarded();
+        self.ctl(&["start", SERVER]);
+        until_writer();
+        let process = Path::new("/proc").join(self.ctl(&["show", "--property=MainPID", "--value", SERVER]));
+        self.ctl(&["stop", GUARD]);
+        assert!(!self.has_key("guard"));
+        self.ctl(&["start", GUARD]);
+        self.until_guarded();
+        assert!(process.exists(), "a restart of the guard has stopped the server");
+
+        self.ctl(&["kill", "--kill-whom=main", &format!("--signal={signal}"), GUARD]);
+        until("the server to be stopped", PATIENCE, || !process.exists());
+        assert!(self.has_key("guard") && self.has_key("lease"), "the server has outlived its lease");
+    }
+}
+
+#[test]
+fn a_guard_vouches_only_for_a_postgresql_that_it_would_stop() {
+    let _alone = Systemd::turn();
+    let net = Net::start(3);
+    let mut eu = Postgres::primary_on("eu", &net.host(EU));
+    let us = eu.standby_on("us", &net.host(US));
+    let etcd = Etcd::start_on(&[net.host(SITE)]);
+    let mut daemon = Daemon::prepare("installed-guard");
+    configure(
+        &daemon,
+        &net,
+        &etcd,
+        &super::postgres_cluster(&eu, &us),
+        [&eu, &us].map(|it| it.target().address),
+    );
+    net.host(SITE).run(|| daemon.start());
+    let trial =
+        Trial::start(&net, &etcd, &daemon, &eu.command_line(), &format!("--data {}", eu.data().display()));
+
+    eu.shut_down();
+    trial.until_guarded();
+    eu.start();
+    trial.until_unverified();
+    eu.sql("SELECT 1");
+    eu.shut_down();
+    trial.restart_and_signal("STOP", || until("the server", PATIENCE, || eu.try_sql("SELECT 1").is_ok()));
+}
+
+#[test]
+#[ignore = "long"]
+fn a_guard_vouches_only_for_a_mariadb_that_it_would_stop() {
+    let _alone = Systemd::turn();
+    let net = Net::start(3);
+    let etcd = Etcd::start_on(&[net.host(SITE)]);
+    let [eu, us] = &mut Server::cluster_on(&Kind::mariadb(), &[net.host(EU), net.host(US)])[..] else {
+        panic!("two")
+    };
+    let mut daemon = Daemon::prepare("installed-guard-mysql");
+    configure(&daemon, &net, &etcd, &super::mysql_cluster(eu, us), [eu.address(), us.address()]);
+    net.host(SITE).run(|| daemon.start());
+    let trial = Trial::start(&net, &etcd, &daemon, &format!("{:?}", eu.command()), "");
+    assert!(eu.accepts_writes());
+
+    eu.shut_down();
+    trial.restart_and_signal("KILL", || {
+        eu.until_up();
+        eu.sql("SET GLOBAL read_only = OFF");
+    });
+}
