@@ -86,7 +86,7 @@ fn suspects(case: Case<'_>, new: &str, unseen: &UnreachableRisks<'_>) -> Vec<Str
     text.push(match unseen.guarded && !absent().any(|(id, _)| case.is_own(id)) {
         true => format!("Its guard stops it before {new} is promoted."),
         false if absent().all(|(_, absence)| absence.stuck.is_some()) => {
-            "Stop that server first if you can, because what it commits after a recovery is lost.".to_owned()
+            "Stop that server first if you can, because some commits may still succeed there, and they are lost.".to_owned()
         }
         false => {
             "If it is alive, applications that reach it can write there until it is fenced, and what they \

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use crate::common::faulty_disk::{self, DiskFault};
 use crate::common::mysql_pair::{Kind, Server};
-use crate::common::postgres::Postgres;
+use crate::common::postgres::{Postgres, query};
 use crate::common::replicated::{
     DEMOTE, DIAL, PROMOTE, Replicated, Setup, disconnect, insert, is_fenced, is_standby, obligations, orders,
     postgres, set,
@@ -55,10 +55,11 @@ fn moves_only_after_approval(site: &Replicated) {
     site.succeeds("ams");
 }
 
-fn postgres_is_left(fault: fn(&Path) -> DiskFault) {
+#[test]
+fn postgres_with_a_hanging_disk_is_left_after_an_approval() {
     let [fra, ams] = postgres_pair();
     let site = Replicated::postgres(&[&fra, &ams], triggered());
-    let fault = fault(fra.data());
+    let fault = DiskFault::hangs(fra.data());
     site.asks();
     assert!(is_standby(&ams));
     let sessions = "SELECT count(*) <= 3 FROM pg_stat_activity WHERE usename = 'pointsman_heartbeat'";
@@ -72,13 +73,19 @@ fn postgres_is_left(fault: fn(&Path) -> DiskFault) {
 }
 
 #[test]
-fn postgres_with_a_hanging_disk_is_left_after_an_approval() {
-    postgres_is_left(DiskFault::hangs);
-}
-
-#[test]
 fn postgres_with_a_full_disk_is_left_after_an_approval() {
-    postgres_is_left(DiskFault::full);
+    let [fra, ams] = postgres_pair();
+    let site = Replicated::postgres(&[&fra, &ams], triggered());
+    let login = format!("{} user=web dbname=postgres", fra.place());
+    let pooled = std::thread::spawn(move || query(&login, "SELECT pg_sleep(60)"));
+    until("the session", PATIENCE, || fra.sql("SELECT usename FROM pg_stat_activity").contains("web"));
+    let fault = DiskFault::full(fra.data());
+    moves_only_after_approval(&site);
+    assert!(pooled.join().unwrap().is_err(), "the session could still commit at the old writer");
+    assert_eq!(orders(&ams), 3);
+    drop(fault);
+    until("the fence", PATIENCE, || obligations(&site.daemon).is_empty());
+    assert!(is_fenced(&fra));
 }
 
 #[test]
@@ -251,7 +258,8 @@ fn commits_that_wait_for_a_semi_synchronous_replica_start_nothing() {
     );
     let _first = fra.sql_aside(ORDER);
     until("a waiting commit", PATIENCE, || fra.sql("SHOW PROCESSLIST").contains("semi-sync"));
+    until_heartbeat_says(&site, "none is connected");
     let _second = fra.sql_aside(ORDER);
-    until_heartbeat_says(&site, "synchronous replica");
+    until_heartbeat_says(&site, "a lock or a synchronous replica");
     assert!(site.daemon.health("fra") == "healthy" && site.execution().is_null());
 }

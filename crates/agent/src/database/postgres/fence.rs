@@ -19,7 +19,7 @@ use tokio_postgres::types::PgLsn;
 use super::node::Node;
 use super::proof::{self, ShutOut};
 use super::record::{self, fenced_roles, in_transaction, quoted};
-use super::sessions;
+use super::{disk, sessions};
 use crate::database::server::{Entry, Fence, Fencing};
 use crate::database::task::{Task, stopped};
 use crate::{CallResult, not_applied};
@@ -96,6 +96,11 @@ pub(super) async fn fence(
             // The transaction was rolled back, if the server can still confirm that.
             if let Ok(false) = any_lost(node, task, &roles).await {
                 *shut = None;
+            }
+            // Small updates still commit on a full disk. Clients that reconnect by name reach the new writer. Their login
+            // stays, because a standby could receive that change without the record that undoes it.
+            if task.op.owed.is_some() && disk::fails(node, task).await {
+                let _ = sessions::end(node, task, &all).await;
             }
             return Err(outcome);
         }
