@@ -83,7 +83,7 @@ impl Impediment {
                 "An outage of {region} may start no failover, because {site} cannot determine its health: {why}"
             ),
             Self::Heartbeat(group) => format!(
-                "A full or hanging disk of `{group}` may start no failover, because {site} cannot commit its heartbeat: {why}"
+                "Writes to `{group}` may fail without starting a failover, because the heartbeat of {site} does not pass: {why}"
             ),
         }
     }

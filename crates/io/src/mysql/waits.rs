@@ -58,4 +58,16 @@ impl Session {
         let rows = self.named(contact, "SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync%wait_sessions'").await?;
         Ok(rows.iter().any(|row| row.get("value").is_some_and(|count| count != "0")))
     }
+
+    /// Whether commits wait for a semi-synchronous replica although none is connected.
+    ///
+    /// # Errors
+    /// The server does not answer.
+    pub async fn waits_for_absent_replica(&mut self, contact: &Contact) -> Result<bool, MysqlFailure> {
+        if !self.waits_for_replica(contact).await? {
+            return Ok(false);
+        }
+        let rows = self.named(contact, "SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync%clients'").await?;
+        Ok(rows.iter().all(|row| row.get("value").is_some_and(|count| count == "0")))
+    }
 }

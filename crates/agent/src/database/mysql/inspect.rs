@@ -142,6 +142,13 @@ async fn readiness(
         let what = format!("{name} could not follow a new writer with the password of `replication`: {why}");
         defects.push(Defect::new(Concern::Readiness, what));
     }
+    if settings.logs_elsewhere() && node.role() == ServerRole::Writer {
+        let what = format!(
+            "{name} has its binary log outside the data directory, so a full data volume may start no failover: alert \
+             on its free space"
+        );
+        defects.push(Defect::new(Concern::Note, what));
+    }
     if settings.is("rpl_semi_sync_source_enabled", "ON") && node.role() == ServerRole::Writer {
         let what = format!(
             "{name} uses semi-synchronous replication, and a move does not carry the rpl_semi_sync_* settings over: \

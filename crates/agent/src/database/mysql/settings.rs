@@ -10,7 +10,8 @@ use crate::database::task::Task;
 
 /// Old and new names; each server knows some of them.
 const QUESTION: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin', 'log_slave_updates', \
-    'log_replica_updates', 'gtid_mode', 'event_scheduler', 'slave_net_timeout', 'replica_net_timeout', \
+    'log_replica_updates', 'datadir', 'log_bin_basename', \
+    'gtid_mode', 'event_scheduler', 'slave_net_timeout', 'replica_net_timeout', \
     'rpl_semi_sync_master_enabled', 'rpl_semi_sync_source_enabled', \
     'rpl_semi_sync_master_timeout', 'rpl_semi_sync_source_timeout', 'transaction_read_only', 'tx_read_only')";
 /// A commit that waits longer than this for a missing standby counts as hanging.
@@ -62,6 +63,12 @@ impl Settings {
             Product::Mariadb => "slave_net_timeout",
         };
         (name, Duration::from_secs(self.number("replica_net_timeout")))
+    }
+
+    /// Whether the binary log may be on another volume than the tables.
+    pub(super) fn logs_elsewhere(&self) -> bool {
+        let places = self.values.get("log_bin_basename").zip(self.values.get("datadir"));
+        places.is_some_and(|(log, data)| log.starts_with('/') && !log.starts_with(data))
     }
 
     /// The setting that makes transactions read-only by default, if it is on.

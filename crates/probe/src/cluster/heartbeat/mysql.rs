@@ -58,6 +58,11 @@ async fn write(
     session
         .query(contact, &format!("{mark} SHOW {} STATUS", if is_renamed { "BINARY LOG" } else { "MASTER" }))
         .await?;
+    // The heartbeat is not replicated, so it does not wait as the applications do.
+    if session.waits_for_absent_replica(contact).await? {
+        let why = "commits wait for a semi-synchronous replica, and none is connected";
+        return Ok(LinearizableResult::Unmeasured(why.to_owned()));
+    }
     Ok(LinearizableResult::Passed)
 }
 
