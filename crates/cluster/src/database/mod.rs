@@ -107,6 +107,11 @@ pub(super) fn judge(
                 return waiting(case.in_time(lasting, description, Standing::NoQuorum), evidence);
             }
             if let Some((verdict, reason)) = heartbeat::judge(case, past, history, *one) {
+                history.crashes.record(
+                    history.writer,
+                    (verdict == Standing::NoQuorum).then_some(true),
+                    case.now,
+                );
                 let regions = match case.group.inside {
                     None => with_lost_writer(case, Some(one.0), (verdict, &reason)),
                     Some(_) => BTreeMap::new(),

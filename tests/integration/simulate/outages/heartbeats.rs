@@ -43,3 +43,15 @@ fn a_heartbeat_without_a_result_ends_no_outage_even_after_a_restart() {
         it.within(30, |it| it.executions()[0].state.is_over());
     }
 }
+
+#[test]
+fn hangs_that_end_within_the_hold_down_add_up() {
+    let mut it = Installation::modelled(OneSite, false, &[UNATTENDED]);
+    for _ in 0..7 {
+        it.database.set_fault(EU, Some(Fault::Stuck));
+        it.pass(21);
+        it.database.set_fault(EU, None);
+        it.pass(15);
+    }
+    assert!(it.was_paged("has ended, succeeded") && it.serves(), "{:#?}", it.story);
+}
