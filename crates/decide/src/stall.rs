@@ -173,6 +173,9 @@ impl Triggers {
         let command = command(&order, &format!("{region} is lost"), now.wall);
         let remark = match order {
             _ if !is_possible => "; the command is refused until that is repaired",
+            OrderKind::Steer { .. } => {
+                "; the command gives up an open fence, so first make sure that it is not needed"
+            }
             OrderKind::Dial { .. } if situation.sites.is_some_and(|sites| sites.cut_off().is_some()) => {
                 "; give the command at every site, because it applies only where it is given"
             }
