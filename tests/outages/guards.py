@@ -93,6 +93,17 @@ def server_restarted(lab: Lab, _: random.Random) -> None:
     expect("a clean shutdown", host.shell(PSQL, stdin="SELECT count(*) FROM cache").strip() == "1000")
 
 
+def restarted_without_etcd(lab: Lab, _: random.Random) -> None:
+    """The guard cannot withdraw, so it stops the server in the end. Both must return without an operator."""
+    with without_automation(lab):
+        with writer_cut_off(lab):
+            lab.hosts[WRITER].shell(f"systemctl restart --no-block {GUARD}; sleep 5")
+            expect("the guard to wait for etcd", postmaster(lab))
+            until("the writer to be stopped", lambda: not postmaster(lab), seconds=10)
+            time.sleep(3)
+        until_guarded(lab)
+
+
 def released_units(lab: Lab, _: random.Random) -> None:
     host = lab.hosts[WRITER]
     with without_automation(lab):

@@ -151,7 +151,12 @@ SCENARIOS = [
         "guard-maintained",
         guards.maintained,
         (Outcome.STAY, None),
-        after=(guards.released_units, guards.released_units_replaced, guards.server_restarted),
+        after=(
+            guards.released_units,
+            guards.released_units_replaced,
+            guards.restarted_without_etcd,
+            guards.server_restarted,
+        ),
     ),
     *(
         Scenario(

@@ -51,7 +51,11 @@ pub(super) async fn install(
     }
     .await
     {
-        let undone = if earlier.is_empty() { remove(&own) } else { start(&own, &earlier) };
+        let undone = if earlier.is_empty() {
+            withdraw(&own).and_then(|()| remove(&own))
+        } else {
+            start(&own, &earlier)
+        };
         let undone =
             undone.map_or_else(|why| format!("could not be undone: {why}"), |()| "was undone".to_owned());
         return Err(format!("{why}\nThe installation {undone}."));
@@ -73,12 +77,12 @@ pub(super) fn uninstall(cluster: &str, region: &str, name: &str) -> Result<Strin
     complain(&format!("stopping {}, which waits until etcd has deleted its record\n", own.name()));
     remove(&own)?;
     match fs::remove_file(own.marker()) {
-        Ok(()) => Err(format!(
+        Err(_) => Err(format!(
             "{} is removed, but promotions may still rely on it: turn automation off until you have run \
              `pointsman guard {cluster} {region} --forget`",
             own.name()
         )),
-        Err(_) => Ok(format!(
+        Ok(()) => Ok(format!(
             "{} is removed; a failover from an unreachable {region} needs an approval",
             own.name()
         )),
@@ -173,8 +177,9 @@ fn command(common: &Common, guard: &Guard, server: &str) -> io::Result<Vec<Strin
 }
 
 fn start(own: &GuardUnit, files: &[(PathBuf, String)]) -> Result<(), String> {
+    withdraw(own)?;
     remove(own)?;
-    for (path, text) in files {
+    for (path, text) in [(own.marker(), String::new())].iter().chain(files) {
         let write = || {
             path.parent().map_or(Ok(()), fs::create_dir_all)?;
             fs::write(path, text)?;
@@ -184,8 +189,6 @@ fn start(own: &GuardUnit, files: &[(PathBuf, String)]) -> Result<(), String> {
         };
         write().map_err(|why| format!("cannot write {}: {why}; run this command as root", path.display()))?;
     }
-    // A guard that could not withdraw has left this file, and the new one would stop the running server.
-    let _ = fs::remove_file(own.marker());
     systemctl(&["daemon-reload"])?;
     systemctl(&["enable", "--now", "--no-block", &own.name()]).map(drop)
 }
@@ -209,6 +212,21 @@ async fn until_vouching(guard: &Guard, own: &GuardUnit) -> Result<(), String> {
         }
     }
     Err(format!("the guard has not registered in time, and shows: {}", property(&unit, "StatusText")?))
+}
+
+/// Stops an installed guard, and starts it again if etcd may still have its record.
+fn withdraw(own: &GuardUnit) -> Result<(), String> {
+    if own.path().exists() {
+        systemctl(&["stop", &own.name()])?;
+        if !own.marker().exists() {
+            systemctl(&["start", "--no-block", &own.name()])?;
+            return Err(format!(
+                "{} stays installed, because it could not delete its record in etcd",
+                own.name()
+            ));
+        }
+    }
+    Ok(())
 }
 
 fn remove(own: &GuardUnit) -> Result<(), String> {

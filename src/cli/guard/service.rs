@@ -108,13 +108,13 @@ impl Supervisor for Service {
     }
 
     fn is_armed(&self) -> Option<bool> {
-        self.installed.as_ref().map(|it| it.marker.exists())
+        self.installed.as_ref().map(|it| !it.marker.exists())
     }
 
     fn set_armed(&self, armed: bool) -> io::Result<()> {
         match &self.installed {
-            Some(Installed { marker, .. }) if armed && !marker.exists() => fs::write(marker, ""),
-            Some(Installed { marker, .. }) if !armed && marker.exists() => fs::remove_file(marker),
+            Some(Installed { marker, .. }) if !armed && !marker.exists() => fs::write(marker, ""),
+            Some(Installed { marker, .. }) if armed && marker.exists() => fs::remove_file(marker),
             _ => Ok(()),
         }
     }

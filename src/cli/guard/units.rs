@@ -6,8 +6,9 @@ use std::time::Duration;
 pub(super) const WATCHDOG: Duration = Duration::from_secs(3);
 /// Takes the place of the watchdog while the guard stops.
 pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(2);
-/// A file in the guard's runtime directory. While it exists, the end of the guard kills the server.
-pub(super) const MARKER: &str = "vouching";
+/// A file in the guard's runtime directory. It exists only while etcd is known to have no record of the guard, so a
+/// reboot errs on the safe side.
+pub(super) const MARKER: &str = "withdrawn";
 pub(super) const DIRECTORY: &str = "/etc/systemd/system";
 
 /// The name of a guard's service, without the suffix.
@@ -31,8 +32,8 @@ impl GuardUnit {
         format!("{}.conf", self.0)
     }
 
-    pub(super) fn marker(&self) -> String {
-        format!("/run/{}/{MARKER}", self.0)
+    pub(super) fn marker(&self) -> PathBuf {
+        Path::new("/run").join(&self.0).join(MARKER)
     }
 
     pub(super) fn service(&self, server: &str, user: &str, command: &[String]) -> String {
@@ -42,7 +43,7 @@ impl GuardUnit {
             user = user,
             command = command.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" "),
             directory = self.0,
-            marker = self.marker(),
+            marker = self.marker().display(),
             watchdog = WATCHDOG.as_secs(),
             stop_timeout = STOP_TIMEOUT.as_secs(),
         )

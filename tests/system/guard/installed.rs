@@ -27,7 +27,7 @@ impl<'a> Trial<'a> {
             server = SERVER,
             user = "root",
             directory = "guard",
-            marker = "%t/guard/vouching",
+            marker = "%t/guard/withdrawn",
             watchdog = 3,
             stop_timeout = 2,
         );

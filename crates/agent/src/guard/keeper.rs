@@ -85,14 +85,22 @@ impl Guard {
             let verdict = judge(&seen.borrow().role, &current, now() + self.stops_within);
             // A renewal lets the server start, too, when it gets the first permission.
             may_have_started |= verdict == Verdict::Runs || !current.latest.is_zero();
-            if let (Verdict::Not(why), true) = (&verdict, current.vouches) {
+            if let Verdict::Not(why) = &verdict {
                 // While etcd answers and has no bar, the next renewal withdraws from a server outside its unit.
-                let cannot_withdraw = current.barred.is_some() || current.trouble.is_some();
-                if let Some(process) = placed.process().filter(|_| may_have_started || cannot_withdraw) {
+                let will_withdraw = !may_have_started
+                    && matches!(placed, Placement::Unverified(..))
+                    && current.barred.is_none()
+                    && current.trouble.is_none();
+                // With `BindsTo=`, systemd stops the unit in the way that its drop-in says.
+                let is_stopping = matches!(placed, Placement::Inside(_)) && supervisor.is_armed().is_none();
+                if let Some(process) =
+                    placed.process().filter(|_| current.vouches && !will_withdraw && !is_stopping)
+                {
                     process.kill();
                 }
+                // Even a guard that does not vouch must begin again, or systemd would let the server start.
                 if may_have_started {
-                    return Err(why.clone());
+                    return if current.vouches { Err(why.clone()) } else { Ok(()) };
                 }
             }
             supervisor.report(verdict == Verdict::Runs, &status(&verdict, &current, &placed));

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use super::now;
 use super::process::ServerProcess;
-use super::server::{GuardedServer, Observation, Role};
+use super::server::{GuardedServer, Observation};
 use super::supervisor::{Reach, Supervisor};
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -42,7 +42,8 @@ impl Placement {
         beat: Duration,
     ) -> watch::Receiver<Self> {
         let (report, placement) = watch::channel(Self::Unknown);
-        let mut search = Search { server, supervisor, beat, missing_since: None, asked: None };
+        let mut search =
+            Search { server, supervisor, beat, missing_since: None, asked: None, verified: Reach::Unknown };
         std::thread::spawn(move || {
             while !report.is_closed() {
                 let seen = seen.borrow().clone();
@@ -64,12 +65,24 @@ struct Search {
     missing_since: Option<Duration>,
     /// For which process the service manager was asked last, and when.
     asked: Option<(Option<ServerProcess>, Duration)>,
+    /// Its last answer that had the server inside.
+    verified: Reach,
 }
 
 impl Search {
     /// `None` if nothing new is known.
     fn look(&mut self, seen: &Observation) -> Option<Placement> {
-        let process = match self.find(seen)? {
+        if let (None, Some(why)) = (&seen.pid_file, &seen.failure) {
+            self.asked = None;
+            return Some(match self.supervisor.reach() {
+                Reach::Units { names, groups } if groups.is_empty() => Placement::Unverified(
+                    None,
+                    format!("{names} is stopped, but a server may be running: {why}"),
+                ),
+                _ => Placement::Unknown,
+            });
+        }
+        let process = match self.find(seen) {
             Ok(process) => process,
             Err(why) => {
                 self.asked = None;
@@ -81,18 +94,25 @@ impl Search {
             return None;
         }
         self.asked = Some((process, now()));
-        let why = match (self.supervisor.reach(), process) {
+        let reach = match self.supervisor.reach() {
+            Reach::Unknown if is_known => return None,
+            Reach::Unknown => self.verified.clone(),
+            reach => reach,
+        };
+        let why = match (reach, process) {
             (Reach::Nothing(why), _) => why,
-            (Reach::Unknown, _) if is_known => return None,
             (_, None) => return Some(Placement::Stopped),
             (Reach::Unknown, _) => "systemd does not answer".to_owned(),
             (Reach::Units { names, groups }, Some(found)) => {
                 let own = found.control_group()?;
                 if groups.iter().any(|group| own.starts_with(group)) {
+                    self.verified = Reach::Units { names, groups };
                     return Some(Placement::Inside(found));
                 }
                 // The unit of a server that has just ended has no control group any more.
-                self.find(seen)?.ok().filter(|again| *again == process)?;
+                if !found.is_alive() {
+                    return None;
+                }
                 format!(
                     "process {} runs outside {names}. Stop it, and run `systemctl start {names}`",
                     found.id()
@@ -102,22 +122,22 @@ impl Search {
         Some(Placement::Unverified(process, why))
     }
 
-    /// `None` if the server has not answered yet.
-    fn find(&mut self, seen: &Observation) -> Option<Result<Option<ServerProcess>, String>> {
-        let (file, answered) = match (&self.server, &seen.pid_file, &seen.role) {
-            (GuardedServer::Postgres(data), ..) => return Some(ServerProcess::of_postgres(data)),
-            (_, Some(known), _) => known,
-            (_, None, Role::Unknown(_)) => return None,
-            (_, None, _) => return Some(Ok(None)),
+    fn find(&mut self, seen: &Observation) -> Result<Option<ServerProcess>, String> {
+        // A process can outlive its PID file.
+        let known = self.asked.and_then(|(process, _)| process).filter(|it| it.is_alive());
+        let (file, answered) = match (&self.server, &seen.pid_file) {
+            (GuardedServer::Postgres(data), _) => return Ok(ServerProcess::of_postgres(data)?.or(known)),
+            (_, Some(named)) => named,
+            (_, None) => return Ok(None),
         };
-        let found = ServerProcess::of_mysql(file);
-        self.missing_since = (found == Ok(None)).then(|| self.missing_since.unwrap_or_else(now));
-        Some(match self.missing_since {
+        let found = ServerProcess::of_mysql(file)?.or(known);
+        self.missing_since = found.is_none().then(|| self.missing_since.unwrap_or_else(now));
+        match self.missing_since {
             Some(since) if since < *answered => Err(format!(
                 "the server answers, but {} names no process of it on this host. Run the guard beside the server",
                 file.display()
             )),
-            _ => found,
-        })
+            _ => Ok(found),
+        }
     }
 }

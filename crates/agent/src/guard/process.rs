@@ -4,7 +4,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, getuid, kill_process};
 
 /// The programs of a database system.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -58,8 +58,24 @@ impl ServerProcess {
             return Ok(None);
         };
         let named = ServerProgram::Postgres.process(&id).filter(|it| it.works_in(data) != Some(false));
+        if named.is_some() {
+            return Ok(named);
+        }
         // The file is left from a crash, or has a number from the namespace of a container.
-        Ok(named.or_else(|| ServerProgram::Postgres.servers().find(|it| it.works_in(data) == Some(true))))
+        let servers: Vec<_> = ServerProgram::Postgres.servers().collect();
+        let found = servers.iter().find(|it| it.works_in(data) == Some(true));
+        let own_user = Some(getuid().as_raw().to_string());
+        match servers.iter().find(|it| it.directory().is_none() && it.user() == own_user && it.is_alive()) {
+            Some(hidden) if found.is_none() => Err(format!(
+                "process {} cannot be inspected. Run the guard with the server's group",
+                hidden.id()
+            )),
+            _ => Ok(found.copied()),
+        }
+    }
+
+    pub(super) fn is_alive(self) -> bool {
+        self.program.process(&self.id().to_string()).is_some()
     }
 
     pub(super) fn of_mysql(pid_file: &Path) -> Result<Option<Self>, String> {
@@ -119,7 +135,10 @@ impl ServerProcess {
 fn first_line(file: &Path) -> Result<Option<String>, String> {
     match fs::read(file) {
         Ok(bytes) => Ok(String::from_utf8_lossy(&bytes).lines().next().map(str::to_owned)),
-        Err(why) if why.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(why) => Err(format!("cannot read {}: {why}. Run the guard as the server's user", file.display())),
+        Err(why) if why.kind() == io::ErrorKind::PermissionDenied => {
+            Err(format!("cannot read {}: {why}. Run the guard as the server's user", file.display()))
+        }
+        // The file is missing, or its disk has failed. Then no new server can start.
+        Err(_) => Ok(None),
     }
 }

@@ -45,10 +45,6 @@ impl Renewals<'_> {
         let (beat, mut changes) = (self.guard.beat(), self.held.subscribe());
         // Otherwise the first renewal could register a server that runs outside its unit.
         let _ = tokio::time::timeout(RETRY_EVERY, self.placement.changed()).await;
-        if *self.placement.borrow() == Placement::Stopped {
-            // etcd may have the record from before a reboot. The first renewal reports an error.
-            let _ = self.set_vouching(true);
-        }
         loop {
             let (sent, is_leaving) = (now(), self.held.borrow().is_leaving);
             let renewed = tokio::time::timeout(ASK_MAX, self.renew(&mut lease, &mut trust, sent)).await;

@@ -69,6 +69,8 @@ pub(super) struct Observation {
     pub role: Role,
     /// The PID file that MySQL has named last, and when it was asked for it.
     pub pid_file: Option<(PathBuf, Duration)>,
+    /// Why MySQL does not answer, unless it refuses connections.
+    pub failure: Option<String>,
 }
 
 impl GuardedServer {
@@ -93,6 +95,7 @@ impl GuardedServer {
         before: Option<Observation>,
     ) -> Observation {
         let (role, mut pid_file) = before.map_or((None, None), |it| (Some(it.role), it.pid_file));
+        let mut failure = None;
         let role = match self {
             // PostgreSQL removes the file when it is promoted, before it accepts any write.
             Self::Postgres(data) if data.join("standby.signal").exists() => Role::Reader,
@@ -103,10 +106,15 @@ impl GuardedServer {
                     pid_file = Some((file, asked));
                     read_only
                 });
+                failure = read_only
+                    .as_ref()
+                    .err()
+                    .filter(|it| it.failure.class != Class::Refused)
+                    .map(ToString::to_string);
                 Role::after(role, read_only, asked)
             }
         };
-        Observation { role, pid_file }
+        Observation { role, pid_file, failure }
     }
 }
 
