@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_config::{Config, Mode};
+use pointsman_config::{Carries, Config, Mode};
 use pointsman_decide::view::ListenerFault;
 use pointsman_io::Certificate;
 use pointsman_log::{error, info};
@@ -93,9 +93,15 @@ impl Listeners {
 }
 
 fn plain(config: &Config) -> impl Iterator<Item = SocketAddr> {
-    config.listen.dns.iter().copied().chain(config.listen.proxy.iter().map(|it| it.address))
+    let proxied = config.listen.proxy.iter().filter(|it| it.carries == Carries::Dns).map(|it| it.address);
+    config.listen.dns.iter().copied().chain(proxied)
 }
 
 fn encrypted(config: &Config) -> impl Iterator<Item = SocketAddr> {
-    [&config.listen.tls, &config.listen.https, &config.listen.quic].into_iter().flatten().copied()
+    let proxied = config.listen.proxy.iter().filter(|it| it.carries != Carries::Dns).map(|it| it.address);
+    [&config.listen.tls, &config.listen.https, &config.listen.quic]
+        .into_iter()
+        .flatten()
+        .copied()
+        .chain(proxied)
 }
