@@ -76,7 +76,7 @@ def follow(lab: Lab, step: PrintedStep) -> None:
     logging.info("init: %s", step["text"])
     if command.endswith("doctor"):
         lab.until_calm()
-        # The readiness test times out at this distance. Only the scenario `no-fault` should fail for that.
+        # The readiness test is slow at this distance, so only the scenario `no-fault` waits for it.
         until("`doctor` to find no error", lambda: site.shell(f"{command} --skip workflows"), seconds=45, interval=3)
     elif command.startswith("pointsman guard"):
         host = next(host for host in lab.databases if host.node.domain_name in step["text"])

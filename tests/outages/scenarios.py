@@ -68,7 +68,6 @@ SCENARIOS = [
         faults.nothing,
         (Outcome.STAY, None),
         commands=("pointsman doctor", "pointsman workflow ready"),
-        known=(KnownFailure("the readiness test times out at a server that is 80 ms away", {Flag.FAILED_COMMAND}),),
     ),
     Scenario("writer-killed", faults.writer_killed, FAIL_OVER, WRITER_REFUSES),
     Scenario(

@@ -64,7 +64,7 @@ def ordinary_programs(lab: Lab, _: random.Random) -> None:
     site = lab.sites[0]
     script = "cat /proc/loadavg /proc/1/stat && ip route && python3 -c 'import mmap; mmap.mmap(-1, 1, prot=7)'"
     region = json.dumps({"layers": {"service": [{"exec": {"argv": ["/bin/sh", "-c", script]}}]}})
-    with configured(site, {"\nregions:\n": f"\nregions:\n  local: {region}\n"}):
+    with configured(site, {"\n  us-east:\n": f"\n  local: {region}\n  us-east:\n"}):
         site.shell("systemctl reload pointsman")
         healthy = {"region": "local", "state": "healthy"}
         until("the programs to pass", lambda: healthy in Metrics(site).positive("region_health"), seconds=30)

@@ -19,6 +19,8 @@ use crate::executable::can_run;
 
 /// Time limit for checking one target.
 const TIME_MAX: Duration = Duration::from_secs(10);
+/// The inspection of a database takes many round trips.
+const DATABASE_TIME_MAX: Duration = Duration::from_secs(20);
 
 impl Agents {
     /// The problems that would stop this operation.
@@ -37,7 +39,7 @@ impl Agents {
             }
             Op::Rejoin(op) => return database::rejoin_ready(self, op, deadline).await,
             Op::Bootstrap(op) => return database::bootstrap_ready(net, op, deadline).await,
-            Op::Database(op) => return database::ready(self, op, deadline).await,
+            Op::Database(op) => return database::ready(self, op, Clock.deadline(DATABASE_TIME_MAX)).await,
             Op::Capacity(op) => match &op.from {
                 Provider::Hook(hook) => {
                     let url = Text::Plain(hook.url.clone());

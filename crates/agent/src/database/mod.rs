@@ -121,7 +121,7 @@ async fn readiness<S: Server>(task: Task<'_>) -> Vec<Finding> {
         let (region, writes) = (&task.op.nodes[id].region, state.role != Role::Standby);
         findings.extend(task.agents.guards.trouble(&task.op.cluster, region, writes).await);
     }
-    findings.extend(crate::pooler::client::ready(task.net(), &task.op.poolers, task.deadline).await);
+    findings.extend(crate::pooler::client::ready(task.net(), &task.op.poolers, task.statement()).await);
     findings
 }
 
