@@ -5,11 +5,15 @@
 
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::os::fd::OwnedFd;
+use std::sync::LazyLock;
 
 use socket2::{SockRef, Type};
 
 /// The environment variable that tells a successor about a socket unit.
 pub(super) const OF_SYSTEMD: &str = "POINTSMAN_SOCKET_UNIT";
+
+static HAS_SOCKET_UNIT: LazyLock<bool> =
+    LazyLock::new(|| ["LISTEN_FDS", OF_SYSTEMD].iter().any(|name| std::env::var_os(name).is_some()));
 
 /// The sockets that were passed in.
 #[derive(Debug, Default)]
@@ -24,6 +28,8 @@ impl PassedSockets {
     /// # Errors
     /// One of them is neither a UDP socket nor a TCP listener.
     pub fn take() -> Result<Self, String> {
+        // The next call removes the variable.
+        LazyLock::force(&HAS_SOCKET_UNIT);
         let mut fds = listenfd::ListenFd::from_env();
         let mut passed = Self::default();
         for position in 0..fds.len() {
@@ -75,7 +81,7 @@ impl PassedSockets {
 
     /// Whether a socket unit has opened sockets for this process or a predecessor.
     pub fn are_of_systemd() -> bool {
-        ["LISTEN_FDS", OF_SYSTEMD].iter().any(|name| std::env::var_os(name).is_some())
+        *HAS_SOCKET_UNIT
     }
 
     /// Addresses of the sockets that were not taken, because the configuration does not list them.
