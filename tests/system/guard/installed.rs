@@ -134,6 +134,9 @@ fn a_guard_vouches_only_for_a_mariadb_that_it_would_stop() {
     assert!(eu.accepts_writes());
 
     eu.shut_down();
+    // As after a reboot: the server must not start before it could be made the writer.
+    trial.ctl(&["restart", GUARD]);
+    assert!(trial.has_key("lease"));
     trial.restart_and_signal("KILL", || {
         eu.until_up();
         eu.sql("SET GLOBAL read_only = OFF");

@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use super::placement::Placement;
 use super::renewal::Renewals;
 use super::rules::{Held, Verdict, judge};
-use super::server::GuardedServer;
+use super::server::{GuardedServer, Role};
 use super::supervisor::Supervisor;
 use super::{ALLOWED, BARRED, Stored, UNVERIFIED, all, delete, key, now, put};
 
@@ -82,7 +82,16 @@ impl Guard {
         let mut may_have_started = false;
         loop {
             let (current, placed) = (held.borrow().clone(), placement.borrow().clone());
-            let verdict = judge(&seen.borrow().role, &current, now() + self.stops_within);
+            let mut role = seen.borrow().role.clone();
+            // MySQL starts read-only, but an operator may make it the writer again as soon as it answers.
+            if matches!(role, Role::ReaderAt(_))
+                && !may_have_started
+                && placed.process().is_none()
+                && current.awaits_confirmation()
+            {
+                role = Role::Writer;
+            }
+            let verdict = judge(&role, &current, now() + self.stops_within);
             // A renewal lets the server start, too, when it gets the first permission.
             may_have_started |= verdict == Verdict::Runs || !current.latest.is_zero();
             if let Verdict::Not(why) = &verdict {

@@ -26,6 +26,12 @@ pub(super) struct Held {
 }
 
 impl Held {
+    /// Whether a permission is likely to follow within seconds.
+    pub fn awaits_confirmation(&self) -> bool {
+        let is_undecided = self.until.is_none() && self.barred.is_none() && self.trouble.is_none();
+        is_undecided && matches!(self.doubt, None | Some(Doubt::Unconfirmed(_)))
+    }
+
     /// A copy in which a writer may run at least until `until`.
     pub fn extended(&self, until: Duration) -> Self {
         Self { until: self.until.max(Some(until)), latest: self.latest.max(until), ..self.clone() }
@@ -90,7 +96,10 @@ pub(super) fn stance(held: &Held, placement: &Placement, permission: &Permission
         (Placement::Unverified(_, why), _) => Stance::Withdraw(Some(why.clone())),
         (Placement::Stopped, _) => Stance::Vouch,
         _ if held.vouches => Stance::Vouch,
-        (Placement::Unknown, _) => Stance::Withdraw(Some("it has not found the server's process".to_owned())),
+        (Placement::Unknown, _) => Stance::Withdraw(Some(
+            "it has not found the server's process: check that its user can read the password and log in"
+                .to_owned(),
+        )),
         // To begin vouching must not stop a running server, or one that is being promoted.
         (_, Some(by)) => Stance::Withdraw(Some(format!(
             "{by} has moved the writer to another region. Make this server a standby, or run `pointsman guard --forget`"
