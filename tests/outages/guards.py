@@ -74,6 +74,9 @@ def uninstall(lab: Lab) -> None:
 def maintained(lab: Lab) -> Iterator[None]:
     host, before = lab.hosts[WRITER], postmaster(lab)
     uninstall(lab)
+    refused = f"systemctl enable pointsman; pointsman guard db eu-west --install {guard_options(lab)} 2>&1"
+    expect("a second site to be prevented", "would run as a site" in host.shell(refused, check=False))
+    host.shell("systemctl disable pointsman")
     host.shell("install -m 600 /etc/pointsman/pointsman.yaml /etc/pointsman/private.yaml")
     failing = f"pointsman guard db eu-west --install {guard_options(lab)} -c /etc/pointsman/private.yaml 2>&1"
     expect("an unreadable configuration to be noticed", "was undone" in host.shell(failing, check=False))

@@ -8,11 +8,14 @@ use std::{env, io};
 
 use pointsman_agent::{Guard, GuardedServer, Registration, ServerProcess, ServerProgram};
 use pointsman_base::show_span;
+use pointsman_config::Config;
+use pointsman_decide::view::Status;
 use pointsman_io::Clock;
 
 use super::systemctl::{property, systemctl};
 use super::units::{DIRECTORY, GuardUnit, STOP_TIMEOUT, is_plain};
-use crate::cli::args::Common;
+use crate::cli::args::{CONFIG, Common};
+use crate::cli::client;
 use crate::cli::text::complain;
 
 /// How long a guard may take to vouch for its server, in addition to the sites' lease.
@@ -26,6 +29,18 @@ pub(super) fn only_data_directory() -> Option<PathBuf> {
 
 fn only<T>(mut items: impl Iterator<Item = T>) -> Option<T> {
     items.next().filter(|_| items.next().is_none())
+}
+
+/// The package enables the daemon, which would take a site's name from the copied configuration at its next start.
+pub(super) fn ensure_no_second_site(common: &Common, config: &Config) -> Result<(), String> {
+    if common.config != Path::new(CONFIG) || property("pointsman.service", "UnitFileState")? != "enabled" {
+        return Ok(());
+    }
+    match client::get::<Status>(&common.local(), "/v1/status", &[]) {
+        Ok(status) if status.site == config.site.name || config.sites.contains(&status.site) => Ok(()),
+        _ => Err("at its next start, pointsman.service would run as a site on this host. Run `systemctl disable --now \
+                  pointsman`; or, if this host is a site, restart that service".to_owned()),
+    }
 }
 
 /// Returns the message for the operator. After a failure, the units are as they were.
