@@ -154,7 +154,6 @@ SCENARIOS = [
             guards.released_units,
             guards.released_units_replaced,
             guards.restarted_without_etcd,
-            guards.server_restarted,
         ),
     ),
     *(
@@ -178,7 +177,13 @@ SCENARIOS = [
         WRITER_IS_SILENT,
         after=(guards.server_outside_its_unit,),
     ),
-    Scenario("guard-host-paused", guards.host_paused, (Outcome.MOVE, None), WRITER_IS_SILENT),
+    Scenario(
+        "guard-host-paused",
+        guards.host_paused,
+        (Outcome.MOVE, None),
+        WRITER_IS_SILENT,
+        after=(guards.server_restarted,),
+    ),
     Scenario(
         "units",
         faults.writer_killed,
