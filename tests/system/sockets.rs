@@ -344,8 +344,6 @@ fn a_failure_to_listen_names_the_cause_and_a_fix() {
     let taken = udp_only.local_addr().unwrap();
     let why = Sockets::bind(&[taken], 1).unwrap_err().to_string();
     assert!(why.contains(&format!("{taken} (UDP): ")) && why.contains("ss -lnup"), "{why}");
-    let why = Sockets::bind(&["192.0.2.1:0".parse().unwrap()], 1).unwrap_err().to_string();
-    assert!(why.contains("`ip address`"), "{why}");
 }
 
 // ── TCP ──

@@ -58,11 +58,11 @@ fn a_full_disk_at_the_writer() {
 
     assert_eq!(world.settled()["state"], "paused");
     let shown = world.describe("show").to_lowercase();
-    assert!(["disk", "stop", "retry"].iter().all(|word| names(&shown, word)), "{shown}");
+    assert!(["disk", "stop", "approve"].iter().all(|word| names(&shown, word)), "{shown}");
     assert!(is_standby(&ams));
 
     drop(server);
-    world.order(&["workflow", "retry"]);
+    world.order(&["workflow", "approve"]);
     world.succeeds("ams");
     insert(&ams, 1).unwrap();
 }

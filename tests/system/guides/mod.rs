@@ -218,8 +218,9 @@ fn fail_over_postgresql_and_fail_back() {
         ("'…'", "'points'"),
     ];
     let mut reader = Reader::open("how-to/fail-over-postgresql.md", site.daemon.directory(), &replacements);
-    let ([statements], [settings]) = (reader.blocks("sql"), reader.blocks("ini"));
+    let ([statements, heartbeat], [settings]) = (reader.blocks("sql"), reader.blocks("ini"));
     grant_privileges(&eu, &statements);
+    eu.sql(&heartbeat);
     for server in [&mut eu, &mut us] {
         server.add_settings(&[&settings]);
         server.shut_down();
@@ -235,6 +236,7 @@ fn fail_over_postgresql_and_fail_back() {
         &site.daemon.read("pointsman.yaml").replace("layers: {", "layers: {quorum: [shop-db], "),
     );
     site.write("failover.yaml", &workflow);
+    site.write("heartbeat.password", "points");
     site.write("shop-db.password", "points");
     reader.run_through("reload");
     until_protected(&site);
