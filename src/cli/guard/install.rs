@@ -133,7 +133,7 @@ fn find_server(server: &GuardedServer, named: Option<String>) -> Result<(String,
     })
 }
 
-/// Finds mistakes that would otherwise show only in an outage.
+/// Finds errors that would otherwise show only in an outage.
 async fn check(guard: &Guard, own: &GuardUnit, server: &str) -> Result<(), String> {
     if !server.chars().all(|c| is_plain(c) || "@:".contains(c)) {
         return Err(format!("the name {server} has special characters: rename the unit"));
