@@ -58,7 +58,11 @@ impl Proxy {
         let (mut command, scratch) =
             (Command::new(find("haproxy", "haproxy", &["/usr/sbin"])), Scratch::new("haproxy"));
         let text = format!("global\n maxconn 200\n stats socket {}/stats\n{text}", scratch.path().display());
-        Self::start(command.args(["-db", "-f"]), &text, address, scratch)
+        let stats = scratch.path().join("stats");
+        let proxy = Self::start(command.args(["-db", "-f"]), &text, address, scratch);
+        // HAProxy listens on its sockets one after the other.
+        until("HAProxy's statistics socket to listen", PATIENCE, || UnixStream::connect(&stats).is_ok());
+        proxy
     }
 
     /// nginx in front of this port of `shop`.
