@@ -52,15 +52,20 @@ impl Triggers {
                 None if !is_lost => continue,
                 None => Outage {
                     due: now.mono + trigger.hold + STALLED_AFTER,
+                    empty_at: None,
                     stalled: None,
                     reporter: None,
                     notified: false,
                 },
                 Some(outage) if is_lost && now.mono < outage.due => continue,
                 Some(outage) => {
-                    let stalled =
-                        (is_lost && situation.is_stalled(watch)).then(|| outage.stalled.unwrap_or(now));
-                    Outage { due: now.mono + CHECK_EVERY, stalled, ..*outage }
+                    let is_empty = situation.has_nothing_to_move(watch);
+                    let empty_at = is_empty.then_some(now.mono).or(outage.empty_at);
+                    let has_just_filled = !is_empty
+                        && empty_at.is_some_and(|at| now.mono.since(at) < trigger.hold + STALLED_AFTER);
+                    let is_stalled = is_lost && !has_just_filled && situation.is_stalled(watch);
+                    let stalled = is_stalled.then(|| outage.stalled.unwrap_or(now));
+                    Outage { due: now.mono + CHECK_EVERY, empty_at, stalled, ..*outage }
                 }
             };
             self.report_stall(situation, notices, events, position, &mut outage, now);
@@ -233,8 +238,6 @@ impl Situation<'_> {
             // An open execution reports its own problems, but only while some site runs it.
             return !self.has_leader() || self.storage.store_trouble().is_some();
         }
-        let from = watch.trigger(self.setup).deactivate.unwrap_or(region);
-        let has_nothing_to_move = self.still_in(workflow, from).is_some_and(|still| still.is_empty());
         let is_done =
             |view: &ExecutionView| matches!(view.state, State::Succeeded | State::SucceededWithExceptions);
         // The journal keeps a limited number of ended executions.
@@ -242,7 +245,13 @@ impl Situation<'_> {
             Some(view) => is_done(view),
             None => self.has_run_for_outage(workflow, region),
         };
-        !has_nothing_to_move && !has_run()
+        !self.has_nothing_to_move(watch) && !has_run()
+    }
+
+    fn has_nothing_to_move(&self, watch: &Watch) -> bool {
+        let trigger = watch.trigger(self.setup);
+        let from = trigger.deactivate.unwrap_or(trigger.region);
+        self.still_in(&self.setup.workflows[watch.workflow], from).is_some_and(|still| still.is_empty())
     }
 
     /// Whether the trigger has started the workflow for the loss of the region that the sites agree on.

@@ -172,6 +172,8 @@ impl Watch {
 pub(super) struct Outage {
     /// When it is next checked for a stall.
     pub(super) due: Mono,
+    /// When the region last had nothing to move. The hold-down begins again when clients arrive.
+    pub(super) empty_at: Option<Mono>,
     pub(super) stalled: Option<Now>,
     /// The epoch of a leader that has been reporting the cause itself ever since the stall began.
     pub(super) reporter: Option<u64>,
