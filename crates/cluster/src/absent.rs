@@ -105,7 +105,9 @@ pub(super) fn standing_without_answers(
     views: &[NodeView],
 ) -> (Standing, String) {
     let description = absent.describe();
-    let error = first_error(views).map_or(String::new(), |why| format!(": {why}"));
+    // A rejected password is why the group cannot be judged, even if another member is down.
+    let denied = views.iter().filter(|view| matches!(view, NodeView::Denied(_)));
+    let error = first_error(denied.chain(views)).map_or(String::new(), |why| format!(": {why}"));
     match absent.hidden() {
         0 => (Standing::Unreachable, format!("no {they} answers ({description}){error}")),
         _ => (Standing::Unknown, format!("no {they} could be judged ({description}){error}")),

@@ -52,6 +52,15 @@ fn database(name: &str, each: &Move, all: &Seen, view: &ExecutionView) -> String
     let writers: Vec<_> = seen.writers().collect();
     match writers.as_slice() {
         [(region, writer)] => {
+            // Without a heartbeat the checks cannot tell whether a writer that answers can commit.
+            if let Some(lost) =
+                all.regions.get(*region).filter(|it| each.done.is_none() && it.health.is_bad())
+            {
+                let (health, since) = (lost.health, moment(lost.since));
+                return format!(
+                    "The writer of `{name}` answers in {region}, which has been {health} since {since}"
+                );
+            }
             // A later change of the writer within the region had an outage of its own.
             let is_from_move = each.done.is_none_or(|done| writer.since <= done + NOTICED_WITHIN);
             let gap = match &each.gap {
