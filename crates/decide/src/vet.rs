@@ -97,8 +97,9 @@ impl Situation<'_> {
                 // This comes first, so that no flag is suggested for a question that the operator has not read.
                 let of = self.engine.asking(of, *verb, question.as_ref())?;
                 let by = By { who: order.owner.clone(), why: pass()? };
-                let checked =
-                    self.engine.check_order(None, pointsman_workflow::Order { of, what: *verb, by });
+                let checked = self
+                    .engine
+                    .check_order(question.as_ref(), pointsman_workflow::Order { of, what: *verb, by });
                 Ok(checked?.by.why)
             }
             OrderKind::AutomationOff { expires } => expiry(*expires, now).and_then(|()| pass()),

@@ -111,7 +111,9 @@ impl Execution {
                 let stage = self.position(name).map(|position| &self.stages[position]);
                 let starts = stage.filter(|stage| stage.phase == Phase::Waiting && self.may_start(stage));
                 let not_needed = starts.and_then(|stage| self.not_needed(stage));
+                let retried = stage.map(|stage| self.retried_after(stage, order)).unwrap_or_default();
                 let stage = self.stage_mut(&order.of)?;
+                stage.retried = retried;
                 stage.order(what, &order.by, at, now)?;
                 // Skipping a stage whose condition does not hold is not an exception.
                 if let Some(why) = not_needed.filter(|_| what == OrderVerb::Skip) {

@@ -1,14 +1,21 @@
 //! Identifies the question that a stage asks, so that an answer to an earlier question does not count for a later one.
 //!
 //! The ID is computed from the journal, so it is the same at every site and after a restart, and no record stores it.
+//!
+//! The daemon retries a promotion whenever a crashing writer is back, which is more often than an operator can read a
+//! question. So an approval outlasts such retries, as long as they find no further hazard.
 
 use pointsman_base::{mix, stable_hash};
 
-use super::cause::OrderVerb;
+use super::cause::{By, OrderVerb};
 use super::execution::Execution;
-use super::record::Subject;
-use super::stage::{Phase, Stage};
+use super::hazard::Approval;
+use super::record::{Order, Subject};
+use super::stage::{Phase, Retried, Stage};
 use super::view::QuestionId;
+
+/// Maximum number of retried questions that can still be approved. The first ones stay, because notifications name them.
+const RETRIED_MAX: usize = 64;
 
 impl OrderVerb {
     /// Whether the order answers a question, and so can name it.
@@ -27,6 +34,30 @@ impl Execution {
         })
     }
 
+    /// The value of [`Stage::retried`] after this order.
+    pub fn retried_after(&self, stage: &Stage, order: &Order) -> Vec<Retried> {
+        if order.what != OrderVerb::Retry || order.by != By::daemon(&order.by.why) {
+            return Vec::new();
+        }
+        let last =
+            self.question(stage).zip(stage.hazards.clone()).map(|(id, hazards)| Retried { id, hazards });
+        stage.retried.iter().cloned().chain(last).take(RETRIED_MAX).collect()
+    }
+
+    /// Whether a stage is in an automatic retry, after which it may ask again.
+    pub fn is_retrying(&self, stage: &Stage) -> bool {
+        let is_calling = matches!(stage.phase, Phase::Running { .. } | Phase::Backoff { .. });
+        is_calling && !stage.retried.is_empty() && !self.held() && self.ending.is_none()
+    }
+
+    /// Whether the approval of an earlier question covers all that the stage has asked since.
+    fn repeats(&self, stage: &Stage, question: &QuestionId) -> bool {
+        let earlier = stage.retried.iter().find(|it| it.id == *question);
+        let Some((earlier, hazards)) = earlier.zip(stage.hazards.as_ref()) else { return false };
+        (self.is_retrying(stage) || matches!(stage.phase, Phase::Asking { .. }))
+            && hazards.iter().all(|hazard| Approval::Hazards(&earlier.hazards).covers(hazard))
+    }
+
     /// The stage that asks this question now.
     ///
     /// # Errors
@@ -37,6 +68,11 @@ impl Execution {
         let open = self.stages.iter().filter(|stage| self.concerns(stage) && self.question(stage).is_some());
         if let Some(stage) =
             open.clone().filter(is_meant).find(|it| self.question(it).as_ref() == Some(question))
+        {
+            return Ok(self.subject(stage));
+        }
+        if what == OrderVerb::Approve
+            && let Some(stage) = self.stages.iter().filter(is_meant).find(|it| self.repeats(it, question))
         {
             return Ok(self.subject(stage));
         }

@@ -36,7 +36,8 @@ impl Execution {
             return;
         }
         for position in 0..self.stages.len() {
-            let answers = self.answers_again(&self.stages[position], seen);
+            let stage = &self.stages[position];
+            let answers = self.answers_again(stage, seen).filter(|_| !is_crashing(stage, seen));
             self.stages[position].obsolete_question = answers.map(|(description, _)| description);
         }
         self.certain_since = self.is_loss_certain(seen).then(|| self.certain_since.unwrap_or(now));

@@ -34,6 +34,7 @@ use super::outputs::has_fenced;
 use super::reason::LASTING_IN_A_LOST_REGION;
 use super::record::{Answer, Order, Record, Subject, Then};
 use super::ttl_wait::TtlWait;
+use super::view::QuestionId;
 use super::{
     Act, DatabaseRole, Hazard, OnFailure, Op, Outcome, Owed, PlannedStage, Retry, StageState, Token,
 };
@@ -83,6 +84,13 @@ pub(super) enum Settled {
     LeftOut,
 }
 
+/// A question that nobody had answered when the daemon retried its stage.
+#[derive(Clone, Debug)]
+pub(super) struct Retried {
+    pub id: QuestionId,
+    pub hazards: Vec<Hazard>,
+}
+
 /// A record that contradicts the state. Pointsman never writes one, so a journal that holds one
 /// is not to be trusted.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -115,6 +123,8 @@ pub(super) struct Stage {
     pub questions: u32,
     /// The hazards of that question; `None` if it has only its text.
     pub hazards: Option<Vec<Hazard>>,
+    /// The questions after which the daemon has retried the stage, since an operator's last order.
+    pub retried: Vec<Retried>,
     /// Whether the target has answered at least once.
     contacted: bool,
     /// When its timeout began to run.
@@ -170,6 +180,7 @@ impl Stage {
             asked: String::new(),
             questions: 0,
             hazards: Some(Vec::new()),
+            retried: Vec::new(),
             contacted: false,
             clock: None,
             began: None,

@@ -208,7 +208,8 @@ impl Engine {
         }
         let wake_times = self.executions.values().map(|execution| execution.evaluate_at);
         let wake_times = wake_times.chain(self.obligations.values().map(|obligation| obligation.evaluate_at));
-        let asked = (!self.asked.is_empty() || !self.late.is_empty()).then_some(Mono::default());
+        let has_request = self.asked.iter().any(|(receipt, record)| !self.is_early(*receipt, record));
+        let asked = (has_request || !self.late.is_empty()).then_some(Mono::default());
         if self.batch.is_some() || self.store_unavailable {
             // Work that is already due waits for the store, so only future times count.
             return wake_times.filter(|at| *at > Mono::default() && *at < NEVER).min();
@@ -271,7 +272,8 @@ impl Engine {
         let (mut later, mut octets) = (VecDeque::new(), 0);
         while let Some((receipt, record)) = self.asked.pop_front() {
             let about = whole(&record);
-            let waits = about.as_ref().is_some_and(|about| ordered.contains(about));
+            let waits = about.as_ref().is_some_and(|about| ordered.contains(about))
+                || self.is_early(receipt, &record);
             if waits || batch.len() >= self.batch_max.0 || octets >= self.batch_max.1 / 2 {
                 later.push_back((receipt, record));
                 continue;

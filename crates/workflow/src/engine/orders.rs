@@ -39,8 +39,24 @@ impl Engine {
         }
         let of = self.asking(&order.of, order.what, question)?;
         let order = Order { of: self.meant(of, order.what)?, ..order };
-        self.fits(&order)?;
+        if question.is_none() || !self.awaits_retry(&order) {
+            self.fits(&order)?;
+        }
         Ok(order)
+    }
+
+    /// Whether an approval must wait for the end of an automatic retry. No release reads a journal that has it earlier.
+    pub(super) fn awaits_retry(&self, order: &Order) -> bool {
+        let Subject::Stage { execution, stage } = &order.of else { return false };
+        let execution = self
+            .open_execution(execution)
+            .filter(|_| order.what == OrderVerb::Approve && self.held.is_none());
+        execution.is_some_and(|it| it.position(stage).is_some_and(|at| it.is_retrying(&it.stages[at])))
+    }
+
+    /// Whether a queued request cannot be journaled yet.
+    pub(super) fn is_early(&self, receipt: Receipt, record: &Record) -> bool {
+        matches!(record, Record::Order(order) if self.questions.contains_key(&receipt) && self.awaits_retry(order))
     }
 
     /// Narrows the subject of an order to the stage that asks `question`.

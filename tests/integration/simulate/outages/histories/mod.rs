@@ -3,7 +3,8 @@
 //! The oracle knows the true world, DNS and the pages, and nothing of the daemon's state:
 //!
 //! - A lasting outage ends within the bound that `pointsman check` prints, or a page has a command that ends it.
-//! - With guards, an ordinary outage needs no command.
+//! - With guards, an ordinary outage needs no command. Nor does a dead writer with `unreachable_writer: promote`.
+//! - No site advises moving a writer that has just taken over and works.
 //! - No writer is moved unasked if it has worked throughout, or has been working again for a while.
 //! - Unless `unreachable_writer` or an operator accepts that, two servers are never open at once.
 //!
@@ -18,8 +19,8 @@ use fastrand::Rng;
 use pointsman_test_support::seeds;
 use pointsman_testbed::database::Fault;
 
-use self::episode::{Episode, Outage};
-use super::installation::{EU, Installation, Layout, US};
+use self::episode::{Distortion, Episode, Outage};
+use super::installation::{EU, Host, Installation, Layout, NYC, REGIONS, US};
 use super::modelled::Modelled;
 use super::{LAYOUTS, UNATTENDED};
 
@@ -28,8 +29,9 @@ const EPISODES: usize = 4;
 const RECOVERY_SHOWS_WITHIN: u64 = 12;
 /// The commands that one outage may need: to run the workflow, and to approve its promotion.
 const COMMANDS_MAX: usize = 2;
+const PRESCALE: u64 = 40;
 /// Seeds that have found defects.
-const FOUND: &[u64] = &[15, 16, 211];
+const FOUND: &[u64] = &[15, 16, 211, 1002, 2026];
 
 struct History {
     it: Installation<Modelled>,
@@ -44,12 +46,9 @@ struct History {
 }
 
 impl History {
-    fn play(seed: u64, bounds: &serde_json::Value) -> Result<usize, String> {
-        let mut rng = Rng::with_seed(seed);
-        let layout = rng.choice(LAYOUTS).unwrap();
-        let (has_guards, is_unattended) = (layout != Layout::OneSite && rng.bool(), rng.bool());
+    fn new(layout: Layout, has_guards: bool, is_unattended: bool, bounds: &serde_json::Value) -> Self {
         let edits = Vec::from_iter(is_unattended.then_some(UNATTENDED));
-        let mut this = Self {
+        Self {
             it: Installation::modelled(layout, has_guards, &edits),
             has_guards,
             accepts_two_writers: is_unattended && !has_guards,
@@ -59,21 +58,44 @@ impl History {
             failed_at: 0,
             commands: 0,
             pages_read: 0,
-        };
+        }
+    }
+
+    /// Begins the workflow with a stage that takes time, as adding capacity does.
+    fn prescale(&mut self) {
+        self.it.edit(
+            "  promote:",
+            &format!("  prescale: {{agent: wait, spec: {{for: {PRESCALE}s}}}}\n  promote:"),
+        );
+        self.bound += PRESCALE;
+    }
+
+    fn play(seed: u64, bounds: &serde_json::Value) -> Result<usize, String> {
+        let mut rng = Rng::with_seed(seed);
+        let layout = rng.choice(LAYOUTS).unwrap();
+        let mut this = Self::new(layout, layout != Layout::OneSite && rng.bool(), rng.bool(), bounds);
         this.it.web_needs_writer = rng.bool();
+        if seed % 5 == 3 {
+            this.prescale();
+        }
         for _ in 0..EPISODES {
             let episode = Episode::random(&mut rng, layout, this.it.clients(), this.it.leader().unwrap());
-            this.it.story.clear();
-            this.episode(&episode, rng.bool()).map_err(|what| {
-                let Modelled { story, second, web_needs_writer, .. } = &*this.it;
-                format!(
-                    "seed {seed}, at {second} s: {what}\n{episode:?}, guards: {has_guards}, `promote`: {is_unattended}, \
-                     the application needs a writer: {web_needs_writer}\n{}\n",
-                    story.join("\n")
-                )
-            })?;
+            this.judge(&episode, rng.bool()).map_err(|story| format!("seed {seed}, {story}"))?;
         }
         Ok(this.it.first_steps.len())
+    }
+
+    fn judge(&mut self, episode: &Episode, ends_cooldown: bool) -> Result<(), String> {
+        self.it.story.clear();
+        self.episode(episode, ends_cooldown).map_err(|what| {
+            let Self { has_guards, accepts_two_writers, .. } = self;
+            let Modelled { story, second, web_needs_writer, .. } = &*self.it;
+            format!(
+                "at {second} s: {what}\n{episode:?}, guards: {has_guards}, `promote`: {accepts_two_writers}, \
+                 the application needs a writer: {web_needs_writer}\n{}\n",
+                story.join("\n")
+            )
+        })
     }
 
     /// `ends_cooldown`: an operator has released the region that the last move has left.
@@ -99,6 +121,15 @@ impl History {
         let has_votes = episode.distortion.is_none() || episode.layout == Layout::ThreeSites;
         if self.has_guards && may_return && has_votes && self.commands > 0 {
             return Err("an operator was needed despite the guards".to_owned());
+        }
+        let is_dead = matches!(episode.outage, Some(Outage::Writer(Fault::Crashed | Fault::PoweredOff)));
+        let is_seen = episode.distortion.is_none() && episode.restart.is_none();
+        if self.accepts_two_writers && may_return && is_dead && is_seen && self.commands > 0 {
+            return Err("an operator was needed despite `unreachable_writer: promote`".to_owned());
+        }
+        let way_back = format!("--from {} ", REGIONS[1 - episode.home]);
+        if episode.lasts.is_none() && self.it.story.iter().any(|line| line.contains(&way_back)) {
+            return Err("a site advises moving back to the lost region".to_owned());
         }
         self.it.note("REPAIR");
         episode.repair(&mut self.it);
@@ -185,4 +216,29 @@ fn a_failover_happens_when_it_should_and_only_then() {
     }
     eprintln!("{count} seeds with {moves} moves");
     assert!(failed.is_empty() && moves > 0, "these seeds fail: {failed:?}");
+}
+
+/// Episodes that are too rare among the first seeds.
+#[test]
+fn outages_that_the_leader_sees_differently_or_that_end_in_time() {
+    use Distortion::{CutFromHost, CutFromRegion, Throttled, Unmeasured};
+    let bounds = printed_bounds();
+    let (crash, power_cut) = (Some(Outage::Writer(Fault::Crashed)), Some(Outage::Writer(Fault::PoweredOff)));
+    for (has_guards, distortion, outage, lasts) in [
+        (true, Some(Throttled), crash, None),
+        (true, Some(Unmeasured(NYC)), crash, None),
+        (true, Some(CutFromHost(NYC, Host::Web(US))), crash, None),
+        (true, Some(CutFromRegion(NYC, US)), power_cut, None),
+        (false, None, power_cut, None),
+        (false, Some(Unmeasured(NYC)), Some(Outage::Writer(Fault::Stuck)), None),
+        (false, None, Some(Outage::Application), Some(25)),
+    ] {
+        let layout = Layout::ThreeSites;
+        let mut history = History::new(layout, has_guards, true, &bounds);
+        if lasts.is_some() {
+            history.prescale();
+        }
+        let episode = Episode { layout, home: EU, distortion, lead: 20, outage, lasts, restart: None };
+        history.judge(&episode, false).unwrap_or_else(|story| panic!("{story}"));
+    }
 }

@@ -1,13 +1,14 @@
 //! An operator who knows only what the pages say.
 
 use pointsman_decide::{EvenIf, Guard, OrderKind};
-use pointsman_workflow::{ExecutionId, OrderVerb, Subject};
+use pointsman_workflow::{ExecutionId, OrderVerb, QuestionId, Subject};
 
 use crate::simulate::outages::installation::{Installation, REGIONS};
 use crate::simulate::outages::modelled::Modelled;
 
 /// Runs the newest command that is accepted, of the pages from this position on.
 pub fn follow_pages(it: &mut Installation<Modelled>, first: usize) -> Result<(), String> {
+    let lost = it.clients();
     let pages = it.pages[first..].iter().rev();
     let orders =
         Vec::from_iter(pages.flat_map(|page| page.split("pointsman workflow ").skip(1)).filter_map(parse));
@@ -22,7 +23,8 @@ pub fn follow_pages(it: &mut Installation<Modelled>, first: usize) -> Result<(),
             reply = it.try_order(anyway);
         }
         it.note(format_args!("ORDER {order:?}: {reply:?}"));
-        if reply.is_ok() {
+        // An approval waits for an attempt that is running, and is not needed if that attempt ends the outage.
+        if reply.is_ok() || (it.clients() != lost && it.serves()) {
             return Ok(());
         }
     }
@@ -35,7 +37,7 @@ fn parse(command: &str) -> Option<OrderKind> {
     let steer = |id: &str, verb| OrderKind::Steer {
         of: Subject::Execution(ExecutionId(id.to_owned())),
         verb,
-        question: None,
+        question: value("--question").map(QuestionId),
         even_if: EvenIf::default(),
     };
     let order = match words[..] {
