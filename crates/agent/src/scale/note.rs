@@ -21,6 +21,8 @@ pub(super) enum Note {
     /// This field is not restored.
     ChangedSince(Resource, String),
     NeededAgain(Resource),
+    /// A Rollout whose controller adds no pods at present.
+    Halted(Resource),
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -38,8 +40,9 @@ impl Note {
         matches!(self, Self::Missing(_) | Self::SwitchedOff(_) | Self::Unnamed(_))
     }
 
-    pub fn is_about_access(&self) -> bool {
-        matches!(self, Self::LeftOut(_, Obstacle::NoAccess(_)))
+    /// Whether the workload was named correctly, although it gets no pods.
+    pub fn is_beyond_reach(&self) -> bool {
+        matches!(self, Self::LeftOut(_, Obstacle::NoAccess(_)) | Self::Halted(_))
     }
 }
 
@@ -50,6 +53,10 @@ impl fmt::Display for Note {
         match self {
             Self::Missing(it) => write!(f, "{it} does not exist"),
             Self::SwitchedOff(it) => write!(f, "{it} is switched off"),
+            Self::Halted(it) => write!(
+                f,
+                "{it} is paused or has an inconclusive analysis, and gets no pods until it is resumed"
+            ),
             Self::Unnamed(all) => write!(f, "left out, because not under `replicas`: {}", names(all)),
             Self::WithoutAutoscaler(all) => {
                 write!(f, "left out, for lack of an autoscaler or `replicas`: {}", names(all))

@@ -75,6 +75,13 @@ fn reason(pod: &Value) -> Option<String> {
     })
 }
 
+/// Whether Argo Rollouts leaves the ReplicaSets of a canary as they are (`haltProgress`). A pause step does not do that.
+pub(super) fn is_halted(workload: &Value) -> bool {
+    let mut pauses = workload["status"]["pauseConditions"].as_array().into_iter().flatten();
+    workload["spec"]["strategy"]["canary"].is_object()
+        && (workload["spec"]["paused"] == true || pauses.any(|it| it["reason"] == "InconclusiveAnalysisRun"))
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;

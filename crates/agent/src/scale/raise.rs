@@ -14,6 +14,7 @@ use super::edit::{Edit, has_record};
 use super::goal::{Goal, Scaler, goals};
 use super::namespace::{Namespace, Part, Report};
 use super::note::Note;
+use super::pods::is_halted;
 use super::resource::{Kind, Resource};
 use crate::{CallResult, not_applied};
 
@@ -38,7 +39,7 @@ pub(super) async fn raise(
     }
     result?;
     note_others(namespace, named, &scalers, report).await;
-    if raised.is_empty() && !report.notes.iter().any(Note::is_about_access) {
+    if raised.is_empty() && !report.notes.iter().any(Note::is_beyond_reach) {
         let why = "no workload can be scaled: name what is to be scaled under `replicas`";
         return Err(not_applied(format!("namespace {}: {why}", namespace.name()), Retry::Never));
     }
@@ -82,9 +83,13 @@ async fn raise_one(
         // Otherwise the scaler removes the pods once its bounds are restored.
         let needs_record = goal.scaler.is_none() || is_off || has_record(&object);
         match add_pods(namespace, &goal, needs_record, report).await {
+            Ok(()) if is_halted(&object) => Note::Halted(workload),
             Ok(()) => return Ok(Some(goal)),
             // The scaler adds the pods, only later.
             Err(why) if why.is(StatusCode::FORBIDDEN) && workload.kind.is_optional() && !needs_record => {
+                if is_halted(&object) {
+                    break 'left_out Note::Halted(workload);
+                }
                 return Ok(Some(goal));
             }
             Err(why) => Note::LeftOut(workload, namespace.tolerate(&goal.workload, &why).await?),
