@@ -110,6 +110,11 @@ pub fn run() -> ExitCode {
         Command::Api(command) => api::run(&common, command),
         Command::Keys(command) => keys::run(&common, command),
         Command::Zone(command) => zone::run(&common, command),
+        Command::Database(args::DatabaseCommand::Confirm { cluster, standby, why }) => order::give(
+            &common,
+            why,
+            pointsman_decide::OrderKind::ConfirmStandby { cluster, server: standby },
+        ),
         Command::Store(command) => store::run(&common, command),
         Command::Backup { file } => backup::backup(&common, &file),
         Command::Restore { file } => backup::restore(&common, &file),

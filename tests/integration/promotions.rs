@@ -40,6 +40,7 @@ const EXPECTED: &[&str] = &[
     "how: unchanged",
     "bounded loss",
     "commits counted",
+    "a standby is confirmed",
     "role given back",
     "fence restored",
     "alert: no writer",
@@ -132,25 +133,12 @@ fn reaches(run: fn(u64, bool) -> Report, expected: &[&str]) {
     panic!("no seed has reached {missed:?}");
 }
 
-/// In each of these, a writer was restored and further faults hid that from the checks.
-mod known_failures {
-    use super::{run, run_with_operator};
-
-    fn passes(seed: u64) {
+/// In each of these, a writer is restored, and further faults follow.
+#[test]
+fn the_commits_of_a_diverged_standby_are_asked_about_and_counted() {
+    for seed in [1_016_755, 1_197_041, 2_100_990, 1_021_956, 1_047_902] {
         for report in [run(seed, true), run_with_operator(seed, true)] {
             assert_eq!(report.violation, None, "seed {seed}:\n{}", report.story.join("\n"));
         }
-    }
-
-    #[test]
-    #[ignore = "known failure"]
-    fn a_promotion_asks_about_the_commits_of_a_diverged_standby() {
-        [1_016_755, 1_197_041, 2_100_990].into_iter().for_each(passes);
-    }
-
-    #[test]
-    #[ignore = "known failure"]
-    fn the_lost_commits_of_a_diverged_standby_are_counted() {
-        [1_021_956, 1_047_902].into_iter().for_each(passes);
     }
 }

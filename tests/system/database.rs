@@ -83,6 +83,7 @@ pub(crate) fn bare_op(
         sighted_writers: Vec::new(),
         lost_writer: None,
         writer_health: None,
+        context: Box::default(),
         rejoins: Vec::new(),
         poolers: Vec::new(),
         may_commit_alone: false,

@@ -22,6 +22,14 @@ const TIME_MAX: Duration = Duration::from_secs(10);
 /// The inspection of a database takes many round trips.
 const DATABASE_TIME_MAX: Duration = Duration::from_secs(20);
 
+fn time_limit(op: &Op) -> Duration {
+    match op.inner() {
+        Op::Database(op) => DATABASE_TIME_MAX.max(op.context.timeout * 7),
+        Op::Rejoin(op) => TIME_MAX.max(op.database.context.timeout * 4),
+        _ => TIME_MAX,
+    }
+}
+
 impl Agents {
     /// The problems that would stop this operation.
     pub fn ready<'a>(&'a self, op: &'a Op) -> BoxFuture<'a, Vec<Finding>> {
@@ -29,7 +37,7 @@ impl Agents {
     }
 
     async fn ready_unboxed(&self, op: &Op) -> Vec<Finding> {
-        let (net, deadline) = (&self.net, Clock.deadline(TIME_MAX));
+        let (net, deadline) = (&self.net, Clock.deadline(time_limit(op)));
         if let Some(why) = self.refusal(op) {
             return vec![Finding::stops(why)];
         }
@@ -39,7 +47,7 @@ impl Agents {
             }
             Op::Rejoin(op) => return database::rejoin_ready(self, op, deadline).await,
             Op::Bootstrap(op) => return database::bootstrap_ready(net, op, deadline).await,
-            Op::Database(op) => return database::ready(self, op, Clock.deadline(DATABASE_TIME_MAX)).await,
+            Op::Database(op) => return database::ready(self, op, deadline).await,
             Op::Capacity(op) => match &op.from {
                 Provider::Hook(hook) => {
                     let url = Text::Plain(hook.url.clone());

@@ -290,6 +290,14 @@ pub struct DatabaseFacts {
     pub trouble: Option<String>,
     /// Standby: the end of the sender's log, as the sender last reported it.
     pub writer_end: Option<LogEnd>,
+    /// PostgreSQL primary: how much of its log is not on disk yet.
+    pub unflushed: u64,
+    /// Primary: where its log ended when this process began to write it, if that is still known.
+    pub resumed_at: Option<u64>,
+    /// PostgreSQL standby: the replication slots that keep log files and have no consumer.
+    pub idle_slots: Vec<String>,
+    /// MySQL writer: its semi-synchronous replication, if that could be read.
+    pub semi_sync: Option<crate::SemiSync>,
 }
 
 /// Where the log of a server ended some time ago.

@@ -39,7 +39,9 @@ mod duplicate_endpoints;
 mod view;
 mod describe;
 
-pub use database::{LogGap, LogMark, WriterClues, WriterLog};
+pub use database::{
+    Branches, Durability, LogGap, LogMark, RewindRecord, Rewinds, SemiSync, WriterClues, WriterLog,
+};
 pub use facts::{
     CanaryFacts, ComponentFacts, ComponentView, DatabaseFacts, Facts, LogEnd, PatroniFacts, PatroniMember,
     PeerFacts, RaftFacts, RedisFacts, ReplicaFacts, SentinelFacts,

@@ -120,6 +120,7 @@ impl Planner<'_> {
             | OrderKind::ReleaseSite { .. }
             | OrderKind::Adopt
             | OrderKind::AdoptCopy { .. }
+            | OrderKind::ConfirmStandby { .. }
             | OrderKind::Revoke(_)
             | OrderKind::Reinstate(_)
             | OrderKind::StartEmpty

@@ -41,7 +41,7 @@ impl Situation<'_> {
     }
 
     /// Chooses the source and target regions of a workflow. A healthy target is preferred to a degraded one, and a
-    /// target for which `may` is true is preferred to both.
+    /// target for which `may` is true is preferred to both. Among those, one with all commits of a lost writer comes first.
     pub(super) fn ends(
         &self,
         workflow: &Workflow,
@@ -56,18 +56,24 @@ impl Situation<'_> {
             eligibility(region)
                 .is_some_and(|eligibility| unfit(config.regions.name(region), &eligibility).is_none())
         };
-        let ends = workflow.ends(config, wish, &|region| healthy(region) && may(region));
-        let ends = ends.or_else(|_| workflow.ends(config, wish, &|region| serves(region) && may(region)));
-        let ends = ends.or_else(|_| workflow.ends(config, wish, &healthy));
-        let ends = ends.or_else(|_| workflow.ends(config, wish, &serves));
         let is_repaired = |region| matches!(self.repair_by(workflow, region), Some(Repair::Application(_)));
         let is_failing = |region| {
             eligibility(region)
                 .and_then(|it| unfit(config.regions.name(region), &it))
                 .is_some_and(|it| it.is_by_health())
         };
+        let lacks_only_writer = |region| is_failing(region) && is_repaired(region);
+        let is_best =
+            |region| may(region) && !workflow.clusters().into_iter().any(|it| self.is_behind(it, region));
+        let ends = workflow.ends(config, wish, &|region| healthy(region) && is_best(region));
+        let ends = ends.or_else(|_| workflow.ends(config, wish, &|region| serves(region) && is_best(region)));
+        let ends = ends.or_else(|_| workflow.ends(config, wish, &|region| healthy(region) && may(region)));
+        let ends = ends.or_else(|_| workflow.ends(config, wish, &|region| serves(region) && may(region)));
+        let ends = ends.or_else(|_| workflow.ends(config, wish, &healthy));
+        let ends = ends.or_else(|_| workflow.ends(config, wish, &serves));
         let ends = ends
-            .or_else(|_| workflow.ends(config, wish, &|region| is_failing(region) && is_repaired(region)));
+            .or_else(|_| workflow.ends(config, wish, &|region| lacks_only_writer(region) && is_best(region)));
+        let ends = ends.or_else(|_| workflow.ends(config, wish, &lacks_only_writer));
         ends.map_err(|why| why.to_string())
     }
 

@@ -1,10 +1,14 @@
-//! Chooses which of a region's database servers a workflow promotes.
+//! Chooses the database server that a workflow promotes.
 
 use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
+use pointsman_base::{ClusterId, Now, RegionId};
 use pointsman_cluster::{DatabaseFacts, Facts, NodeView};
-use pointsman_workflow::{DatabaseOp, DatabaseRole};
+use pointsman_workflow::{DatabaseOp, DatabaseRole, ExecutionId};
 
+use crate::guard::Stages;
+use crate::planner::Planner;
 use crate::situation::Situation;
 
 impl Situation<'_> {
@@ -17,9 +21,59 @@ impl Situation<'_> {
         };
         // Plan and round list the servers in the order of the configuration.
         let own: Vec<usize> = (0..op.nodes.len()).filter(|at| op.nodes[*at].region == op.region).collect();
-        if let Some(best) = best(&round.views, &own) {
+        let has_diverged =
+            |at: &usize| self.positions.has_diverged(&op.cluster, &op.nodes[*at].target.address.to_string());
+        let trusted: Vec<usize> = own.iter().copied().filter(|at| !has_diverged(at)).collect();
+        if let Some(best) = best(&round.views, &trusted).or_else(|| best(&round.views, &own)) {
             op.nodes.swap(own[0], best);
         }
+    }
+
+    /// Whether a standby elsewhere has more of a lost writer's log than any that could be promoted in this region.
+    pub(super) fn is_behind(&self, cluster: ClusterId, region: RegionId) -> bool {
+        let config = &self.setup.config;
+        let Some(group) = self.servers(cluster) else { return false };
+        let views = self.senses.groups[group].round.iter().flat_map(|round| &round.views);
+        let answers = config.groups[group]
+            .members
+            .iter()
+            .zip(views)
+            .filter_map(|(member, view)| Some((member, facts(view)?)));
+        let newest = answers.clone().map(|(_, it)| it.timeline).max();
+        if answers.clone().any(|(_, it)| !it.standby && Some(it.timeline) == newest && !it.cannot_commit()) {
+            return false;
+        }
+        let standbys = answers.filter(|(member, it)| {
+            let has_diverged =
+                self.positions.has_diverged(config.clusters.name(cluster), &member.endpoint.to_string());
+            it.standby && !it.no_failover && !it.replays_late && !has_diverged
+        });
+        let furthest = |is_own: bool| {
+            let some = standbys.clone().filter(|(member, _)| (member.region == region) == is_own);
+            some.map(|(_, it)| (it.timeline, it.received)).max()
+        };
+        furthest(true) < furthest(false)
+    }
+}
+
+impl Planner<'_> {
+    /// The regions of a database to which an execution's workflow could not be run instead.
+    pub(crate) fn closed_regions(&self, execution: &ExecutionId, op: &DatabaseOp, now: Now) -> Vec<String> {
+        let own = self
+            .situation
+            .engine
+            .plan(execution)
+            .filter(|_| op.role == DatabaseRole::Writer && op.nodes.len() > 2);
+        let Some(own) = own else { return Vec::new() };
+        let is_open = |region: &str| {
+            self.plan(&own.workflow, Some(region), &own.deactivate, &BTreeMap::new()).is_ok_and(|plan| {
+                plan.writer_target() == region
+                    && self.situation.against_plan(&Stages::of(&plan), now).is_empty()
+            })
+        };
+        let others: BTreeSet<&String> =
+            op.nodes.iter().map(|node| &node.region).filter(|it| **it != op.region).collect();
+        others.into_iter().filter(|region| !is_open(region)).cloned().collect()
     }
 }
 

@@ -269,7 +269,7 @@ impl Daemon {
         let arming = Arming::new(&state, head);
         let (answers, anycast) = (Answers::restored(&state), Anycast::restored(&state));
         let off = value(&state, StateKey::Automation);
-        let positions = Positions::restored(&state);
+        let positions = Positions::restored(&setup, &state);
         let drains = Drains::restored(&state);
         let writers = Writers::new(&setup, &state);
         let homes = Homes::restored(&state);

@@ -63,6 +63,7 @@ impl Planner<'_> {
             | OrderKind::EndDrill { .. }
             | OrderKind::Adopt
             | OrderKind::AdoptCopy { .. }
+            | OrderKind::ConfirmStandby { .. }
             | OrderKind::Revoke(_)
             | OrderKind::Reinstate(_)
             | OrderKind::StartEmpty

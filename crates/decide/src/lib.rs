@@ -95,6 +95,7 @@ pub use pointsman_sites::{
     Conversion, ConversionKind, Gap, Knowledge, ServedKeys, SharedJournal, StoreMode, convert, spare_sites,
 };
 pub use pointsman_stored::{Ahead, Write};
+pub use positions::database_servers;
 pub use ready::{Prospect, ReadinessBasis};
 pub use remark::Remark;
 pub use reply::OrderId;

@@ -9,7 +9,6 @@ use pointsman_region::OverrideKind;
 use pointsman_workflow::{Plan, Wish};
 
 use crate::oversight::Oversight;
-use crate::positions::Positions;
 use crate::situation::Situation;
 use crate::steering::Balancer;
 
@@ -19,7 +18,6 @@ pub struct Planner<'a> {
     pub(crate) situation: Situation<'a>,
     pub(crate) balancer: &'a Balancer,
     pub(crate) oversight: &'a Oversight,
-    pub(crate) positions: &'a Positions,
 }
 
 impl Planner<'_> {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pointsman_base::Now;
 use pointsman_config::WorkflowUse;
 use pointsman_order::Guard;
-use pointsman_workflow::{DatabaseRole, Finding, Plan, Readiness, Wish, Workflow};
+use pointsman_workflow::{DatabaseRole, Finding, Op, Plan, Readiness, Wish, Workflow};
 
 use super::admit::Initiator;
 use super::objection::Obstacle;
@@ -45,11 +45,19 @@ impl Planner<'_> {
             .filter(|(workflow, _)| wanted(&workflow.name) && self.situation.postponed(workflow).is_none());
         let each = uses.map(|(workflow, use_)| {
             let mut plans = self.plans(workflow, use_);
+            let Situation { setup, engine, positions, .. } = self.situation;
+            for stage in plans.iter_mut().flatten().flat_map(|plan| &mut plan.stages) {
+                match stage.op.inner_mut() {
+                    Op::Database(op) => positions.add_context(&setup.config, op),
+                    Op::Rejoin(op) => positions.add_context(&setup.config, &mut op.database),
+                    _ => {}
+                }
+            }
             plans
                 .iter_mut()
                 .flatten()
                 .flat_map(Plan::databases_mut)
-                .for_each(|op| add_rejoins(self.situation.setup, self.situation.engine, op, None));
+                .for_each(|op| add_rejoins(setup, engine, op, None));
             let targets = self.situation.targets(workflow, use_, plans.as_deref().unwrap_or_default());
             let triggered = plans.iter().flatten().filter(|_| !use_.when.is_empty());
             let objections = triggered.flat_map(|plan| self.situation.admit(plan, Initiator::Inquiry, now));

@@ -18,6 +18,7 @@ use super::load::Readings;
 use super::writer::Writers;
 use crate::arming::Arming;
 use crate::load::{Drains, LoadView};
+use crate::positions::Positions;
 use crate::seen::Nodes;
 use crate::storage::Storage;
 use crate::view;
@@ -32,6 +33,7 @@ pub struct Situation<'a> {
     pub(crate) engine: &'a Engine,
     pub(crate) writers: &'a Writers,
     pub(crate) nodes: &'a Nodes,
+    pub(crate) positions: &'a Positions,
     pub(crate) arming: &'a Arming,
     pub(crate) outside: &'a Outside,
     pub(crate) storage: &'a Storage,

@@ -19,7 +19,7 @@ impl Planner<'_> {
     /// Adds the current state to a plan: the log positions of databases, the health of the source region, and the dials
     /// of the services that the plan moves.
     pub(super) fn informed(&self, plan: Plan) -> Plan {
-        let mut plan = self.positions.informed(plan);
+        let mut plan = self.situation.positions.informed(plan);
         for database in plan.databases_mut() {
             self.oversight.add_last_promotion(self.situation.engine, database);
             self.situation.choose_candidate(database);

@@ -114,6 +114,7 @@ impl Situation<'_> {
             | OrderKind::EndDrill { .. }
             | OrderKind::Adopt
             | OrderKind::AdoptCopy { .. }
+            | OrderKind::ConfirmStandby { .. }
             | OrderKind::Revoke(_)
             | OrderKind::Reinstate(_)
             | OrderKind::StartEmpty

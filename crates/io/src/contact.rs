@@ -94,6 +94,7 @@ pub struct Contact {
     started: Mono,
     budget: Duration,
     deadline: Deadline,
+    connect_deadline: Deadline,
     /// The phases completed so far.
     pub phases: Phases,
     /// TLS failed because a certificate is expired or not yet valid by this machine's clock.
@@ -112,6 +113,16 @@ pub struct Contact {
 const NOTES_MAX: usize = 200;
 
 impl Contact {
+    /// A contact that needs many round trips. The first connection gets half of the budget, but at least 2 s, so that a
+    /// budget for a distant server does not delay the detection of a dead one.
+    pub fn for_login(budget: Duration) -> Self {
+        let contact = Self::new(budget);
+        Self {
+            connect_deadline: contact.deadline.within((budget / 2).max(Duration::from_secs(2))),
+            ..contact
+        }
+    }
+
     /// Starts a contact, with `budget` for all of its phases.
     pub fn new(budget: Duration) -> Self {
         let started = Clock.mono();
@@ -120,6 +131,7 @@ impl Contact {
             started,
             budget,
             deadline,
+            connect_deadline: deadline,
             phases: Phases::default(),
             dated: false,
             replied: false,
@@ -230,7 +242,8 @@ impl Contact {
     /// No address accepts a connection in time.
     pub async fn connect(&mut self, net: &Net, to: &HostPort, close: Close) -> Result<TcpStream, Failure> {
         let mut addresses = self.resolve(net, &to.host, to.port).await?;
-        while let Some((address, share)) = addresses.next(self.deadline) {
+        let until = if self.phases.connected.is_some() { self.deadline } else { self.connect_deadline };
+        while let Some((address, share)) = addresses.next(until) {
             match self.connect_to(net.source().towards(address.ip()), address, share, close).await {
                 Ok(stream) => {
                     (self.phases.connected, self.peer) = (Some(self.took()), Some(address));

@@ -24,6 +24,7 @@ impl OrderKind {
             Self::Adopt | Self::AdoptCopy { .. } | Self::StartEmpty | Self::RollWithout { .. } => {
                 vec![Action::Adopt]
             }
+            Self::ConfirmStandby { .. } => vec![Action::Resolve],
             Self::Revoke(_) | Self::Reinstate(_) => vec![Action::Revoke],
             Self::ResetUpdates { .. } => vec![Action::ResetUpdates],
             Self::Steer { verb, .. } => vec![match verb {

@@ -39,6 +39,9 @@ fn without_reason(what: &OrderKind, now: Timestamp) -> String {
         OrderKind::ReleaseSite { site } => format!("site release {}", q(site)),
         OrderKind::Revoke(target) => format!("api revoke --{} {}", target.kind(), q(target.name())),
         OrderKind::Reinstate(target) => format!("api reinstate --{} {}", target.kind(), q(target.name())),
+        OrderKind::ConfirmStandby { cluster, server } => {
+            format!("database confirm {} {}", q(cluster), q(server))
+        }
         OrderKind::Adopt => "store adopt".to_owned(),
         OrderKind::AdoptCopy { site } => format!("store adopt --from {}", q(site)),
         OrderKind::StartEmpty => "store start-empty".to_owned(),

@@ -177,6 +177,13 @@ pub enum OrderKind {
         /// Name of the site.
         site: String,
     },
+    /// States that a database server has the writer's data, although a rewind is on record for it.
+    ConfirmStandby {
+        /// Name of the cluster.
+        cluster: String,
+        /// Host and port of the server, as in the configuration.
+        server: String,
+    },
     /// Lets a site that has no shared state answer from its files.
     StartEmpty,
     /// Lets key rollovers continue without a site, until that site has the newest keys.

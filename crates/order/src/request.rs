@@ -81,6 +81,7 @@ impl OrderKind {
         match self {
             Self::Adopt
             | Self::AdoptCopy { .. }
+            | Self::ConfirmStandby { .. }
             | Self::Revoke(_)
             | Self::Reinstate(_)
             | Self::StartEmpty

@@ -112,7 +112,12 @@ fn follows(
         case.op().redis || case.op().mysql.as_ref().is_some_and(|mysql| mysql.replication.is_some());
     let does = state.stalled.is_none()
         && case.snapshot.upstream(state).is_some_and(|(upstream, _)| upstream == writer);
-    if !is_meant_to || does || state.lacks_own(writers) || surplus(state, writers) != Surplus::None {
+    if !is_meant_to
+        || does
+        || case.op().have_diverged(id, writer)
+        || state.lacks_own(writers)
+        || surplus(state, writers) != Surplus::None
+    {
         return Ok(());
     }
     Err(Verdict::refuse(

@@ -27,6 +27,8 @@ pub struct Declaration {
     pub unpromotable: Option<String>,
     /// Why it would issue no demotion token.
     pub undemotable: Option<String>,
+    /// The number of instances that it restarts, one after the other, to complete a promotion. The primary is the last.
+    pub restarts: u32,
     /// What a readiness test reports.
     pub notes: Vec<String>,
 }

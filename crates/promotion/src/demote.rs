@@ -164,7 +164,8 @@ pub(super) fn cut(case: Case<'_>, state: &State, writer: Option<Reachable<'_>>) 
     let exact = writer.and_then(|(_, writer)| writer.log.as_cut());
     // A later promotion may have given up commits within the cut, unless it continues this one.
     let is_kept = |promotion| {
-        writer.is_none()
+        let mut known = case.snapshot.reachable().map(|(_, it)| it.promotion()).chain([case.op().promoted]);
+        (writer.is_none() && known.all(|last| last <= Some(promotion)))
             || of_writer.is_some_and(|(_, cut)| cut.after == promotion)
             || record.is_some_and(|record| record.promotion() == Some(promotion))
     };

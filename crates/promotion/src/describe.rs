@@ -44,6 +44,9 @@ pub(super) fn more(case: Case<'_>, (id, state): Reachable<'_>, surplus: Surplus,
                 "{name} shares no replication ID with {new}, as after a restart, and may have data that {new} lacks"
             )
         }
+        (Surplus::Unknown, _) if !case.op().context.branches.is_empty() => {
+            format!("{name} may have diverged from {new} when the writer's log went backwards")
+        }
         (Surplus::Unknown, log) => format!(
             "{name} (timeline {}, position {}) has diverged from {new} at an unknown point",
             state.timeline(),

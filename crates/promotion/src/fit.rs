@@ -3,6 +3,7 @@
 use pointsman_config::Lag;
 
 use super::request::Case;
+use super::role::RoleParts;
 use super::snapshot::{Concern, Defect, Reachable, Role, State};
 use super::synchronous::Synchronous;
 
@@ -23,6 +24,8 @@ pub struct Profile {
     pub rejoins_as: Option<String>,
     /// Its agent can shut it down for a planned move, and a rejoin will follow.
     pub can_retire: bool,
+    /// PostgreSQL: what it has of the writer's role.
+    pub role: RoleParts,
 }
 
 /// A PostgreSQL setting that must be at least as high on a standby as on its primary. Otherwise the standby refuses to

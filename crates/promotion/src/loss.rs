@@ -6,7 +6,7 @@ use std::time::Duration;
 use pointsman_base::{Timestamp, show_span};
 use pointsman_cluster::{LogGap, Offsets, WriterLog};
 use pointsman_config::{Lag, LagUnit, MaximumLag};
-use pointsman_workflow::TookOver;
+use pointsman_workflow::{DatabaseOp, TookOver};
 use serde::{Deserialize, Serialize};
 
 /// A lower bound of what the new writer lacks.
@@ -105,6 +105,14 @@ impl Counted {
     pub fn by_ids(self, cut: &TookOver, timeline: u32, is_primary: bool, has_all_ids: bool) -> Self {
         let continues = cut.timeline.is_none_or(|own| own == timeline) && (has_all_ids || !is_primary);
         Self { exact: self.exact && continues, ..self }
+    }
+
+    /// Marks the count of a server as a lower bound if a rewind separates it from the writer, or from any server if the
+    /// writer is not known.
+    #[must_use]
+    pub fn unless_diverged(self, op: &DatabaseOp, server: usize, writer: Option<usize>) -> Self {
+        let mut others = writer.map_or(0..op.nodes.len(), |writer| writer..writer + 1);
+        Self { exact: self.exact && !others.any(|other| op.have_diverged(server, other)), ..self }
     }
 
     /// What a Redis server has beyond `cut`. Redis does not count its writes, so only "nothing" is exact.

@@ -81,6 +81,12 @@ pub enum Problem {
     StrandedStandbys(Vec<usize>),
     /// This server acknowledges commits without its synchronous standby.
     LoweredDurability(usize),
+    /// This MySQL writer lacks the semi-synchronous replication that it is meant to have. The statements restore it.
+    Asynchronous(usize, Vec<String>),
+    /// These servers may have other data than the writer, because a log went backwards.
+    DivergedStandbys(Vec<usize>),
+    /// These standbys have replication slots without a consumer, with these names.
+    IdleSlots(Vec<(usize, Vec<String>)>),
 }
 
 /// The result of [`assess`].

@@ -70,7 +70,8 @@ pub fn log_is_intact(
     let is_being_overwritten = snapshot.upstream(own).is_some_and(|(upstream, _)| upstream == writer)
         && own.timeline() == state.timeline()
         && received > state.log.position();
-    if !is_stuck && !is_being_overwritten {
+    // After a recorded rewind, the rejoin asks an operator to accept that.
+    if (!is_stuck && !is_being_overwritten) || request.op.have_diverged(id, writer) {
         return Ok(());
     }
     let case = Case { snapshot, request };

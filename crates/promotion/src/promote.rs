@@ -110,12 +110,16 @@ pub(super) fn assess(case: Case<'_>) -> Result<Verdict, Verdict> {
 
 /// Applies the rules to a new execution that would promote `other`.
 fn prospect(case: Case<'_>, other: Reachable<'_>) -> Prospect {
+    if case.op().context.closed_regions.iter().any(|region| region == case.region(other.0)) {
+        return Prospect::Blocked("the workflow cannot move clients to that region".to_owned());
+    }
     let op = DatabaseOp { region: case.region(other.0).to_owned(), ..case.op().clone() };
     let request = Request { op: &op, key: "", done: &[], ..case.request.clone() };
     let case = Case { snapshot: case.snapshot, request: &request };
     let ahead = || {
         no_gap(case, other)?;
         let lineup = Lineup::of(case, other)?;
+        lineup.unseen()?;
         none_of(lineup.defects())?;
         lineup.replicates()?;
         Ok(lineup.ahead.iter().map(|((id, _), _)| case.name(*id)).collect::<Vec<_>>())
@@ -228,6 +232,7 @@ impl<'a> Lineup<'a> {
             );
             return Err(Verdict::refuse(why, Retry::Never));
         }
+        let lacks = if case.op().have_diverged(id, self.candidate.0) { Surplus::Unknown } else { lacks };
         Ok((lacks == Surplus::Unknown || (errant != Surplus::None && lacks != Surplus::None))
             .then_some(lacks))
     }
@@ -239,7 +244,8 @@ impl<'a> Lineup<'a> {
         let head = if own.is_primary() { Some(own) } else { self.source.map(|(_, source)| source) };
         let head_writes = head.is_some_and(|head| head.role == Role::Writer || case.has_fenced_writer(head));
         let writes = server.role == Role::Writer;
-        let beyond = match self.may_have_overwritten_log((id, server)) {
+        let has_diverged = case.op().have_diverged(id, self.candidate.0);
+        let beyond = match has_diverged || self.may_have_overwritten_log((id, server)) {
             true => Surplus::Unknown,
             false => head.map_or(Surplus::Unknown, |head| surplus(server, head)).min(surplus(server, own)),
         };
@@ -403,6 +409,11 @@ impl<'a> Lineup<'a> {
         }
         // While the writer works, a move that cannot succeed is not worth the outage.
         if let Some(writer) = self.planned() {
+            // A failover must not wait for the subscribers, so it only reports them.
+            let slots = case
+                .missing_slots(writer, self.candidate)
+                .filter(|_| case.op().writer_health == Some(WriterHealth::Serves));
+            refusals.extend(slots.map(|defect| case.refusal(self.candidate.0, &defect)));
             refusals.extend(self.fitness().1.iter().map(|defect| case.refusal(self.candidate.0, defect)));
             refusals.extend(
                 [writer, self.candidate].into_iter().flat_map(|one| case.defects(one, &[Concern::Handover])),
@@ -534,6 +545,8 @@ impl<'a> Lineup<'a> {
             }
         }
         Transfer::owe_fences(case, &mut plan);
+        let slots = self.source.and_then(|source| case.missing_slots(source, self.candidate));
+        plan.remarks.extend(slots.map(|defect| defect.what));
         let new = case.name(id);
         let accepted =
             self.ahead.iter().map(|(server, surplus)| describe::more(case, *server, *surplus, &new));

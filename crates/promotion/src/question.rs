@@ -70,7 +70,11 @@ fn alternative(case: Case<'_>, id: ServerId, prospect: Prospect) -> String {
             "A move to {name} would lose the commits that only {others} has, so either choice loses commits. To \
              choose {name}, {command}."
         ),
-        Prospect::Blocked(why) => format!("A move to {name} is not possible now ({why})."),
+        Prospect::Blocked(why) => format!(
+            "A move to {name} is not possible now ({why}). To keep its commits, let {} replicate from {}, and retry.",
+            case.op().region,
+            case.op().nodes[id].target.address
+        ),
     }
 }
 

@@ -250,6 +250,9 @@ impl Findings {
         if !stops {
             return;
         }
+        for defect in writer.into_iter().flat_map(|writer| case.lost_with_role(writer, own)) {
+            self.refusals(vec![case.refusal(id, &defect)], defect.concern != Concern::Note, to.clone());
+        }
         let unable =
             case.others(id).filter_map(|other| Some(case.refusal(other.0, &case.cannot_follow(other, own)?)));
         self.refusals(unable.collect(), true, to.clone());

@@ -194,6 +194,9 @@ pub fn method(
     let (Some(own), Some(state)) = (snapshot.state(id), snapshot.state(writer)) else {
         return Ok(Next::AwaitAnswer);
     };
+    if case.op().have_diverged(id, writer) {
+        return after_rewind(case, (id, own), writer, comparison, policy);
+    }
     let end = own.log.position();
     let method = match comparison.lineage {
         Lineage::Shared(Kinship::Same) if !own.is_primary() => return Ok(Next::Repoint),
@@ -213,6 +216,34 @@ pub fn method(
     approved(case, (id, writer), lost, policy)?;
     let replacement = Replacement { method, is_compared: comparison.lineage != Lineage::Unknown, lost };
     Ok(if comparison.is_detached { Next::Replace(replacement) } else { Next::Detach(replacement) })
+}
+
+/// The next step for a server that a rewind separates from the writer. A standby fetches its last log file again whenever
+/// it connects, so even equal logs prove nothing, and a restart may replay the writer's log over its own commits.
+fn after_rewind(
+    case: Case<'_>,
+    (id, own): Reachable<'_>,
+    writer: ServerId,
+    comparison: Comparison,
+    policy: LostCommits,
+) -> Result<Next, Verdict> {
+    let lost = Counted {
+        transactions: comparison.counted.map_or(0, |it| it.transactions),
+        bytes: None,
+        exact: false,
+    };
+    let hazards = vec![Hazard::Discards { server: case.address(id), commits: None }];
+    if !own.is_primary() && !comparison.is_detached && case.needs_approval(&hazards) {
+        let (name, writer) = (case.name(id), case.name(writer));
+        let question = format!(
+            "{name} may have commits that {writer} lacks, because the writer's log went backwards. Its data directory is \
+             saved, but may not show them after a restart, so dump what you need while {name} runs. Rebuild {name}?"
+        );
+        return Err(Verdict::Ask { question, hazards });
+    }
+    approved(case, (id, writer), lost, policy)?;
+    let replacement = Replacement { method: Method::Copy, is_compared: false, lost };
+    Ok(if own.is_primary() { Next::Detach(replacement) } else { Next::Replace(replacement) })
 }
 
 /// Asks an operator before a server gives up commits, unless that is approved or waived.

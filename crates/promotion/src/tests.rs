@@ -60,6 +60,7 @@ fn op(regions: &str) -> DatabaseOp {
         sighted_writers: Vec::new(),
         lost_writer: None,
         writer_health: None,
+        context: Box::default(),
         rejoins: Vec::new(),
         poolers: Vec::new(),
         may_commit_alone: false,

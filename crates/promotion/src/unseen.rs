@@ -236,6 +236,9 @@ fn loss(
         let is_apart = regions.next().is_some_and(|first| regions.any(|region| region != first));
         log.is_contested() || (log.has_rival() && is_apart && !is_recorded)
     });
+    if case.snapshot.absent().any(|(id, _)| case.op().have_diverged(id, own.0)) {
+        estimate.doubt.get_or_insert(Doubt::Rewound);
+    }
     let has_given_way = case.declaration(own.0).is_some_and(|it| it.is_fenced());
     if is_contested || has_given_way || (is_usurped && (source.is_some() || estimate.at_least.is_none())) {
         estimate.doubt.get_or_insert(Doubt::Usurped);

@@ -59,6 +59,8 @@ pub struct Setup {
     pub unguarded: Unguarded,
     /// At a start: the [`changed_checks`](crate::changed_checks) since the configuration that was served last.
     pub changed_checks: BTreeSet<CheckId>,
+    /// At a start: the addresses of each database's servers in the configuration that was served last, if that differs.
+    pub former_servers: BTreeMap<String, Vec<String>>,
     /// The files that the setup was read from.
     pub sources: Arc<Sources>,
     /// The Kubernetes objects whose services `config` has.
@@ -175,6 +177,7 @@ impl Setup {
             awaits_keys: Default::default(),
             unguarded: Unguarded::default(),
             changed_checks: BTreeSet::new(),
+            former_servers: BTreeMap::new(),
             sources: Arc::default(),
             declared: Declared::default(),
             world: Arc::default(),

@@ -43,6 +43,7 @@ pub fn tied_subject(what: &OrderKind) -> Option<StateKey<'_>> {
         | OrderKind::EndDrill { .. }
         | OrderKind::Adopt
         | OrderKind::AdoptCopy { .. }
+        | OrderKind::ConfirmStandby { .. }
         | OrderKind::Revoke(_)
         | OrderKind::Reinstate(_)
         | OrderKind::StartEmpty

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use pointsman_base::{Now, Timestamp};
-use pointsman_stored::{Ahead, Changes, Head, Key, LOSSES, PROMOTIONS, STATE, StateKey};
+use pointsman_stored::{Ahead, Changes, Head, Key, LOSSES, PROMOTIONS, REWINDS, STATE, StateKey};
 use pointsman_workflow::{Engine, Implausible, Mark, Replayed};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -51,7 +51,9 @@ impl Content {
                 | StateKey::Update(_)
                 | StateKey::Records(_)) => key,
                 StateKey::Other(key)
-                    if [Mark::PREFIX, PROMOTIONS, LOSSES].iter().any(|prefix| key.starts_with(prefix)) =>
+                    if [Mark::PREFIX, PROMOTIONS, LOSSES, REWINDS]
+                        .iter()
+                        .any(|prefix| key.starts_with(prefix)) =>
                 {
                     StateKey::Other(key)
                 }

@@ -34,6 +34,7 @@ pub fn subject(what: &OrderKind) -> Option<StateKey<'_>> {
         | OrderKind::ReleaseSite { .. }
         | OrderKind::Adopt
         | OrderKind::AdoptCopy { .. }
+        | OrderKind::ConfirmStandby { .. }
         | OrderKind::Revoke(_)
         | OrderKind::Reinstate(_)
         | OrderKind::StartEmpty

@@ -9,6 +9,8 @@ pub const SETS: &str = "records/";
 pub const PROMOTIONS: &str = "promotion/";
 /// Prefix of the keys of counted losses; the execution's id follows.
 pub const LOSSES: &str = "loss/";
+/// Prefix of the keys with the rewinds of a database; the cluster's name follows.
+pub const REWINDS: &str = "rewind/";
 
 /// A key of the stored state. The texts are names of regions, services, clusters or zones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

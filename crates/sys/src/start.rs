@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use pointsman_base::{Diagnostics, SourceSpan, SourceText, listed};
 use pointsman_config::Config;
-use pointsman_decide::{Setup, Sources, TrafficConditions, changed_checks};
+use pointsman_decide::{Setup, Sources, TrafficConditions, changed_checks, database_servers};
 use pointsman_diff::{Diff, compare_configs, dial_changes};
 use pointsman_io::Clock;
 use pointsman_table::Image;
@@ -262,6 +262,7 @@ impl Loader<'_> {
                     }
                     let changed = changed_checks(&old.config, &setup.config);
                     Arc::make_mut(&mut setup).changed_checks = changed;
+                    Arc::make_mut(&mut setup).former_servers = database_servers(&old.config);
                     let diff = diff.insert(compare_configs(&old, &setup, &self.conditions));
                     guard.admit_config([&old, &setup], diff, &self.conditions)
                 }

@@ -196,6 +196,7 @@ mod tests {
             sighted_writers: Vec::new(),
             lost_writer: None,
             writer_health: None,
+            context: Box::default(),
             rejoins: Vec::new(),
             poolers: Vec::new(),
             may_commit_alone: false,

@@ -57,8 +57,8 @@ pub use agents::approval::ApprovalOp;
 pub use agents::capacity::{CapacityHook, CapacityNeed, CapacityOp, CapacitySize, Provider, Workloads};
 pub use agents::database::bootstrap::BootstrapOp;
 pub use agents::database::op::{
-    ApplicationOp, DatabaseNode, DatabaseOp, DatabaseRole, MysqlOp, OwedFence, PlannedRejoin, TookOver,
-    WriterHealth,
+    ApplicationOp, DatabaseContext, DatabaseNode, DatabaseOp, DatabaseRole, MysqlOp, OwedFence,
+    PlannedRejoin, TookOver, WriterHealth,
 };
 pub use agents::database::rejoin::{LostCommits, RejoinOp};
 pub use agents::definition::Recovery;
@@ -89,7 +89,9 @@ pub use identity::{Identity, NotAnotherPerson};
 pub use loss::CountedLoss;
 pub use model::{Form, Jitter, OnFailure, RetryPolicy, Stage, StagePolicy, Target, Workflow};
 pub use moves::{Move, Moved, Promotion};
-pub use outputs::{ARCHIVE_GAP, LOST_AT_LEAST, LOST_TRANSACTIONS, ONLY_THERE, PROMOTION, STOPPED_BY_GUARD};
+pub use outputs::{
+    ARCHIVE_GAP, LOST_AT_LEAST, LOST_TRANSACTIONS, ONLY_THERE, PROMOTION, REBUILT, STOPPED_BY_GUARD,
+};
 pub use plan::{Drill, Plan, PlannedStage, Undo};
 pub use planner::databases;
 pub use promoted::{Lowered, Promoted};

@@ -25,6 +25,9 @@ pub const LOST_AT_LEAST: &str = "lost_count_is_lower_bound";
 /// Output of a rejoin: what the server had, and the writer lacks.
 pub const ONLY_THERE: &str = "only_there";
 
+/// The diverged servers that a rejoin has rebuilt, each as `ADDRESS from ADDRESS`, separated by commas.
+pub const REBUILT: &str = "rebuilt";
+
 /// Output of a rejoin: the first and the last log file that the archive lacks.
 pub const ARCHIVE_GAP: &str = "archive_gap";
 

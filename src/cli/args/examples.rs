@@ -81,6 +81,7 @@ const EXAMPLES: &[&str] = &[
     "pointsman keys unsign gtm.example.com",
     "pointsman zone export gtm.example.com",
     "pointsman zone reset gtm.example.com _acme-challenge.gtm.example.com TXT --reason \"left over\"",
+    "pointsman database confirm petstore-db db2.example.com:5432 --reason \"rebuilt with pg_basebackup\"",
     "pointsman store adopt --reason \"the disk was replaced\"",
     "pointsman store start-empty --reason \"etcd is not installed yet\"",
     "pointsman backup /var/backups/pointsman.tar.gz",

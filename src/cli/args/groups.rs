@@ -33,6 +33,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
             ("address", "Drains or releases one address of a pool"),
             ("dial", "Sets each region's share of a service"),
             ("workflow", "Starts, approves, shows and steers workflows"),
+            ("database", "Confirms a standby after a restore"),
             ("automation", "Switches all workflows off and on"),
             ("site", "Drains or releases an anycast site"),
         ],

@@ -3,6 +3,7 @@
 mod agent;
 mod api;
 mod change;
+mod database;
 mod doctor;
 mod drain;
 mod examples;
@@ -22,6 +23,7 @@ mod schema;
 mod site;
 mod workflow;
 
+pub use self::database::DatabaseCommand;
 pub use agent::AgentCommand;
 pub use api::{AccessArguments, ApiCommand, TokenArguments};
 pub use change::{CheckArguments, CheckFailOn, DiffArguments, FailOn, ReloadArguments};
@@ -263,6 +265,9 @@ pub enum Command {
     /// Shows the records of a zone as they are served, and undoes dynamic updates.
     #[command(subcommand)]
     Zone(ZoneCommand),
+    /// Corrects what the daemon has recorded about a database.
+    #[command(subcommand)]
+    Database(DatabaseCommand),
     /// Repairs the daemon's stored state.
     #[command(subcommand)]
     Store(StoreCommand),

@@ -59,6 +59,7 @@ fn samples() -> Vec<OrderKind> {
             whole: true,
             expires,
         },
+        OrderKind::ConfirmStandby { cluster: text(), server: text() },
         OrderKind::Adopt,
         OrderKind::AdoptCopy { site: text() },
         OrderKind::StartEmpty,

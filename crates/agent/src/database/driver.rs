@@ -9,7 +9,8 @@ use std::time::Duration;
 use pointsman_base::Timestamp;
 use pointsman_io::{Clock, Deadline, Late};
 use pointsman_promotion::{
-    self as promotion, Admission, Awaited, Commits, Notes, Plan, Request, ServerId, State, Step, Verdict,
+    self as promotion, Admission, Awaited, Commits, Notes, Plan, Request, Role, ServerId, State, Step,
+    Verdict,
 };
 use pointsman_workflow::{Act, Call, DatabaseRole, Outcome, Promoted, Retry, TookOver, with_phrases};
 
@@ -208,6 +209,7 @@ impl<'a, S: Server> Attempt<'a, S> {
                     if plan.steps.last() == Some(&Step::Recheck) {
                         continue;
                     }
+                    self.assume_role(&plan).await;
                     return self.report.finished(&plan, self.survey.snapshot());
                 }
                 Verdict::Wait { awaited, why } => (awaited, why),
@@ -405,7 +407,10 @@ impl<'a, S: Server> Attempt<'a, S> {
             Commits::Alone(lowered) => entry.notes.lowered = Some(lowered.clone()),
         }
         let accepted_writes = self.survey.snapshot().state(id).is_some_and(State::may_have_own_commits);
+        let restarts =
+            self.survey.snapshot().declarations.get(id).into_iter().flatten().map(|it| it.restarts).sum();
         let session = self.survey.locked(id).await?;
+        session.expect_restarts(restarts);
         if let Admission::New { number, after } = admission {
             let cut = match self.took_over.take() {
                 Some(cut) => cut,
@@ -447,6 +452,7 @@ impl<'a, S: Server> Attempt<'a, S> {
             Ok(session) => session.count(self.task, cut).await.map_err(|error| error.failure.description),
             Err(outcome) => Err(outcome.kind_and_text().1.to_owned()),
         };
+        let counted = counted.map(|it| it.unless_diverged(self.task.op, id, plan.writer));
         if let (Err(why), Some(_)) = (&counted, &self.task.op.owed) {
             return Err(not_applied(
                 format!("the lost commits cannot be counted yet: {why}"),
@@ -464,6 +470,20 @@ impl<'a, S: Server> Attempt<'a, S> {
             self.follow(plan, id).await;
         }
         Ok(())
+    }
+
+    async fn assume_role(&mut self, plan: &Plan) {
+        let snapshot = self.survey.snapshot();
+        let accepts_writes =
+            |id: &ServerId| snapshot.state(*id).is_some_and(|state| state.role == Role::Writer);
+        let Some(writer) = plan.writer.filter(accepts_writes).filter(|_| self.task.call.act == Act::Apply)
+        else {
+            return;
+        };
+        let expects_standby = snapshot.reachable().count() > 1;
+        if let Ok(session) = self.survey.session(writer) {
+            self.report.remarks.extend(session.assume_role(self.task, expects_standby).await);
+        }
     }
 
     async fn follow(&mut self, plan: &Plan, id: ServerId) {

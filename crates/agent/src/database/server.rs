@@ -94,6 +94,15 @@ pub(super) trait Server: Sized {
     /// Makes a server that has no commits of its own follow the writer, or explains how to. Returns a description.
     async fn follow(&mut self, task: Task<'_>, writer: (&DatabaseNode, &State)) -> Option<String>;
 
+    /// Gives the writer the settings of its role, once its standbys follow it. `expects_standby`: one may be connecting.
+    /// Returns a description if there was something to do.
+    async fn assume_role(&mut self, _task: Task<'_>, _expects_standby: bool) -> Option<String> {
+        None
+    }
+
+    /// Notes how many instances the provider restarts after a promotion of this server.
+    fn expect_restarts(&mut self, _instances: u32) {}
+
     /// The statements with which an operator removes a fence that has shut out these roles.
     fn unfence(roles: &[String]) -> String;
 }

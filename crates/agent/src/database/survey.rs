@@ -134,6 +134,18 @@ impl<'a, S: Server> Survey<'a, S> {
         Ok(state)
     }
 
+    /// Reads the profiles of the servers that answer, without inspecting them.
+    pub async fn read_profiles(&mut self) {
+        let task = self.task;
+        let each =
+            self.slots.iter_mut().filter_map(|slot| slot.session.as_mut().zip(slot.seen.as_mut().ok()));
+        join_all(each.map(|(session, state)| async move {
+            state.profile = session.profile(task).await.unwrap_or_default()
+        }))
+        .await;
+        self.publish();
+    }
+
     /// Substitutes an earlier state for a server that has stopped responding.
     pub fn assume(&mut self, id: ServerId, state: &State) {
         if self.snapshot.state(id).is_none() {
@@ -239,6 +251,9 @@ impl<S: Server> Slot<S> {
         // tries there delay no client.
         let node = &task.op.nodes[id];
         let has_failed = node.region != task.op.region && task.op.refusing.contains(&node.target.address);
+        let is_silent = has_failed || self.seen.as_ref().is_err_and(|failure| failure.class == Class::Silent);
+        let budget =
+            if is_silent { budget } else { task.or_distant(budget).min(budget.max(task.call.timeout / 4)) };
         for tries in 1.. {
             let NoAnswer { failure, soon } = match S::open(task, node, budget).await {
                 Ok(session) => return self.session = Some(session),
@@ -262,7 +277,7 @@ impl<S: Server> Slot<S> {
         for is_last in [false, true] {
             let Some(session) = &mut self.session else { return };
             // A server that hangs must not use up the attempt's time.
-            let within = task.deadline.within((task.call.timeout / 4).min(PATIENCE_MAX));
+            let within = task.deadline.within((task.call.timeout / 4).min(task.or_distant(PATIENCE_MAX)));
             match session.read_state(Task { deadline: within, ..task }).await {
                 Ok((mut state, pulse)) => {
                     if let Ok(seen) = &mut self.seen {

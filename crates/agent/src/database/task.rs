@@ -31,7 +31,13 @@ impl<'a> Task<'a> {
 
     /// The deadline of a statement that begins now.
     pub fn statement(self) -> Deadline {
-        self.deadline.within(STATEMENT_TIME_MAX)
+        self.deadline.within(self.or_distant(STATEMENT_TIME_MAX))
+    }
+
+    /// A time limit for a login or a few statements, raised to what the cluster's `timeout` allows a distant server.
+    /// An agent's session takes more round trips than a check's.
+    pub fn or_distant(self, limit: Duration) -> Duration {
+        limit.max(self.op.context.timeout * 3 / 2)
     }
 
     /// The deadline of a standby that begins to catch up now.

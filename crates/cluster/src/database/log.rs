@@ -28,7 +28,10 @@ pub struct WriterLog {
     /// How continuously the checks have observed the writer. Release 0.1 does not store this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     watch: Option<Watch>,
-    /// The writer's position in the configuration.
+    /// The configured addresses of the servers. Earlier releases store only positions in their configuration.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    addresses: Vec<String>,
+    /// The writer's position in `addresses`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     server: Option<usize>,
     /// The log went backwards without a new timeline, and not all standbys have replicated since.
@@ -37,7 +40,7 @@ pub struct WriterLog {
     /// MySQL: the writer's name, because a manual promotion starts no new timeline there. Redis: its replication ID.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     name: String,
-    /// The other servers that accepted writes when they last answered, by their position in the configuration.
+    /// The other servers that accepted writes when they last answered, by their position in `addresses`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     rivals: Vec<usize>,
     /// One of these has accepted writes at the same time as the writer.
@@ -88,6 +91,7 @@ impl WriterLog {
             marks: vec![mark],
             at: mark.at,
             watch: None,
+            addresses: Vec::new(),
             server: None,
             rewound: false,
             name: String::new(),
@@ -142,6 +146,38 @@ impl WriterLog {
     /// Whether the writer is known to be another server than the one with these names.
     pub fn is_of_other_than(&self, names: &[String]) -> bool {
         !self.name.is_empty() && !names.contains(&self.name)
+    }
+
+    /// The writer's configured address, if that is known.
+    pub fn address(&self) -> Option<&str> {
+        self.addresses.get(self.server?).map(String::as_str)
+    }
+
+    /// Whether the log says which addresses its positions stand for.
+    pub fn has_addresses(&self) -> bool {
+        !self.addresses.is_empty()
+    }
+
+    /// Makes all positions refer to this list of servers. A log without addresses is taken to refer to it already.
+    pub fn arrange(&mut self, servers: &[String]) {
+        if self.addresses == servers {
+            return;
+        }
+        let before = std::mem::replace(&mut self.addresses, servers.to_vec());
+        if before.is_empty() {
+            return;
+        }
+        let find = |at: &usize| servers.iter().position(|server| before.get(*at) == Some(server));
+        let has_lost_one = self.rivals.iter().chain(&self.server).any(|at| find(at).is_none());
+        // Any new address may be that server, until it answers.
+        let new = (0..servers.len()).filter(|at| has_lost_one && !before.contains(&servers[*at]));
+        self.rivals = self.rivals.iter().filter_map(find).chain(new).collect();
+        self.server = self.server.as_ref().and_then(find);
+    }
+
+    /// Makes the loss unknown also for an agent that does not know [`Branches`](super::Branches).
+    pub fn set_rewound(&mut self) {
+        self.rewound = true;
     }
 
     /// Completes a log that release 0.1 has stored: it counts as watched until the writer last answered.

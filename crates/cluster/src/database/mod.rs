@@ -13,16 +13,22 @@
 //! * A writer whose commits wait for missing synchronous standbys accepts no writes: lost, once it has waited
 //!   for the time to truth.
 
+mod branches;
 mod crashes;
 mod heartbeat;
 mod log;
+mod rewinds;
+mod semi_sync;
 mod silence;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
 
+pub use branches::Branches;
 pub use log::{LogGap, LogMark, WriterLog};
+pub use rewinds::{RewindRecord, Rewinds};
+pub use semi_sync::{Durability, SemiSync};
 use silence::Witness;
 pub use silence::WriterClues;
 pub(crate) use silence::WriterHistory;

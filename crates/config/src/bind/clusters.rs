@@ -21,6 +21,8 @@ use crate::spec;
 const ETCD_TIME_TO_TRUTH: Duration = Duration::from_secs(5);
 /// etcd gives up on a read that finds no quorum after 7 s.
 const ETCD_LINEARIZABLE_TIMEOUT: Duration = Duration::from_secs(8);
+/// A login with TLS and the queries of a check take up to 12 round trips, which must fit at a distance of 300 ms.
+const SQL_TIMEOUT: Duration = Duration::from_secs(4);
 /// The time allowed for a primary to restart.
 const POSTGRES_TIME_TO_TRUTH: Duration = Duration::from_secs(10);
 /// With Patroni's default `ttl` of 30 s and `loop_wait` of 10 s, the lease expires and another member takes over within
@@ -349,6 +351,10 @@ impl Binder<'_> {
         endpoint: impl FnMut(&mut Self, &Placed<String>) -> Option<Endpoint>,
     ) {
         let mut schedule = self.times(&frame, &place);
+        let is_sql = matches!(kind, ClusterKind::Postgres(_) | ClusterKind::Mysql(_));
+        if is_sql && frame.timeout.is_none() && self.defaults.timeout == Schedule::DEFAULT.timeout {
+            schedule.timeout = SQL_TIMEOUT.min(schedule.interval);
+        }
         if matches!(kind.profile().family, SystemFamily::Canary) {
             schedule.retry = schedule.retry.at_least(WRITE_INTERVAL_MIN);
         }

@@ -11,6 +11,7 @@ macro_rules! situation {
             engine: &$daemon.engine,
             writers: &$daemon.writers,
             nodes: &$daemon.nodes,
+            positions: &$daemon.positions,
             arming: &$daemon.arming,
             outside: &$daemon.outside,
             storage: &$daemon.storage,
@@ -27,7 +28,6 @@ macro_rules! planner {
             situation: situation!($daemon),
             balancer: &$daemon.balancer,
             oversight: &$daemon.oversight,
-            positions: &$daemon.positions,
         }
     };
 }

@@ -244,6 +244,9 @@ impl Daemon {
                         match call.op.inner_mut() {
                             Op::Database(op) => {
                                 self.positions.inform(op);
+                                self.positions.add_context(&self.setup.config, op);
+                                op.context.closed_regions =
+                                    self.planner().closed_regions(&call.execution, op, now);
                                 op.lost_writer = lost_writer;
                                 op.writer_health = self.situation().writer_health(&op.cluster);
                                 let is_crashing = self.situation().is_crashing(&op.cluster);
@@ -253,6 +256,7 @@ impl Daemon {
                                 add_rejoins(&self.setup, &self.engine, op, Some(&call.execution));
                             }
                             Op::Rejoin(op) => {
+                                self.positions.add_context(&self.setup.config, &mut op.database);
                                 self.oversight.add_last_promotion(&self.engine, &mut op.database)
                             }
                             _ => {}
@@ -325,9 +329,10 @@ impl Daemon {
 
     /// Acts on the rounds and outcomes since the last conclusion.
     fn oversee(&mut self, now: Now) {
+        self.oversight.settle_rebuilt(&mut self.positions, &self.storage, now);
         for cluster in self.oversight.take_probed(now) {
             self.oversee_database(&cluster, now);
-            self.oversight.update_protection(&mut self.positions, &cluster, now);
+            self.oversight.update_protection(&self.positions, &cluster, now);
             self.evaluate_returns(&cluster, now);
         }
         self.oversight.report_and_store(

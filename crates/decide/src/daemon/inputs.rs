@@ -136,7 +136,9 @@ impl Daemon {
             self.heartbeats.push((group, writer));
         }
         let was_stuck = self.nodes.was_stuck(name);
+        self.oversight.share_rewinds(&mut self.positions, &self.storage, name);
         self.positions.round(&config, &round, now);
+        self.oversight.share_rewinds(&mut self.positions, &self.storage, name);
         self.refusals.round(&config, &round, now.mono);
         // A blind site would wrongly record all nodes as unreachable.
         if self.senses.self_check.blind().is_none()

@@ -278,6 +278,16 @@ impl Daemon {
                 }
                 Ok(pending)
             }
+            OrderKind::ConfirmStandby { cluster, server } => {
+                let what = self.oversight.confirm_standby(
+                    &mut self.positions,
+                    &mut self.storage,
+                    &cluster,
+                    &server,
+                    now,
+                )?;
+                Ok(done(self.storage.record_waiver(&mut self.events, what, order, now)))
+            }
             OrderKind::StartEmpty => {
                 let reply =
                     self.storage.start_empty(&self.setup.config.site.name, &mut self.events, order, now)?;

@@ -35,6 +35,10 @@ pub enum AlertKind {
     StrandedStandbys,
     /// The writer commits without its synchronous standby.
     LoweredDurability,
+    /// Standbys may have other data than the writer.
+    DivergedStandbys,
+    /// Standbys have replication slots without a consumer.
+    IdleSlots,
     /// A kind that a later release has introduced.
     #[serde(other)]
     Other,
@@ -42,7 +46,7 @@ pub enum AlertKind {
 
 impl AlertKind {
     /// All kinds that this release raises.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 11] = [
         Self::NoWriter,
         Self::UnreachableWriter,
         Self::CrashingWriter,
@@ -52,6 +56,8 @@ impl AlertKind {
         Self::UnfencedServers,
         Self::StrandedStandbys,
         Self::LoweredDurability,
+        Self::DivergedStandbys,
+        Self::IdleSlots,
     ];
 
     /// Its name in metrics, logs and JSON.
@@ -66,6 +72,8 @@ impl AlertKind {
             Self::UnfencedServers => "unfenced_servers",
             Self::StrandedStandbys => "stranded_standbys",
             Self::LoweredDurability => "lowered_durability",
+            Self::DivergedStandbys => "diverged_standbys",
+            Self::IdleSlots => "idle_slots",
             Self::Other => "other",
         }
     }
@@ -80,7 +88,9 @@ impl AlertKind {
             Problem::MisdirectedClients(_) => Self::MisdirectedClients,
             Problem::UnfencedServers(_) => Self::UnfencedServers,
             Problem::StrandedStandbys(_) => Self::StrandedStandbys,
-            Problem::LoweredDurability(_) => Self::LoweredDurability,
+            Problem::LoweredDurability(_) | Problem::Asynchronous(..) => Self::LoweredDurability,
+            Problem::DivergedStandbys(_) => Self::DivergedStandbys,
+            Problem::IdleSlots(_) => Self::IdleSlots,
         }
     }
 }

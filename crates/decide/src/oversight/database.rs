@@ -218,6 +218,8 @@ impl Database {
         let op = &self.scope.op;
         // Patroni and Sentinels move the writer within its region.
         let server = promotion.server.as_ref().filter(|_| op.patroni.is_none() && op.sentinels.is_none());
+        // After a change of its address, it may be any server of that region.
+        let server = server.filter(|server| op.nodes.iter().any(|node| node.target.address == **server));
         let servers = op.nodes.iter().enumerate().filter(|(_, node)| {
             node.region == promotion.region && server.is_none_or(|server| *server == node.target.address)
         });

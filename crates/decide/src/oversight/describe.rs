@@ -52,7 +52,17 @@ pub(super) fn problem(database: &Database, problem: &Problem, last: Option<&Prom
             names(database, servers.iter().copied()),
             names(database, database.having(NodeRole::Writer))
         ),
-        Problem::LoweredDurability(server) => format!(
+        Problem::DivergedStandbys(servers) => format!(
+            "Reads from `{cluster}` in {} may return wrong data, and a failover needs an approval: the writer's log went \
+             backwards, as after a restore.",
+            names(database, servers.iter().copied())
+        ),
+        Problem::IdleSlots(slots) => format!(
+            "Disks of `{cluster}` can fill up: unused replication slots on {} keep log files, and may keep VACUUM on the \
+             writer from removing rows.",
+            names(database, slots.iter().map(|(server, _)| *server))
+        ),
+        Problem::LoweredDurability(server) | Problem::Asynchronous(server, _) => format!(
             "Writes to `{cluster}` can be lost with one server: {} commits without a synchronous standby.",
             database.name_of(*server)
         ),

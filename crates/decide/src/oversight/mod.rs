@@ -13,6 +13,7 @@ mod alerts;
 mod bars;
 mod database;
 mod describe;
+mod differences;
 mod elsewhere;
 mod followers;
 mod history;
@@ -21,13 +22,16 @@ mod protection;
 mod remedy;
 mod replication;
 mod returned;
+mod rewinds;
 mod stored;
 mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use pointsman_cluster::RewindRecord;
 use pointsman_sites::DatabaseRoles;
+use pointsman_stored::REWINDS;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -93,6 +97,9 @@ pub struct Oversight {
     history: History,
     losses: Losses,
     notified: Stored<Notified>,
+    rewinds: Stored<RewindRecord>,
+    /// Rebuilds that are not in the record of rewinds yet.
+    rebuilt: Vec<rewinds::Rebuilt>,
     protection: Protection,
     followers: Stored<followers::Followers>,
     /// What this site tells the others.
@@ -124,6 +131,8 @@ impl Oversight {
             history: History::read(state),
             losses: Losses::read(state),
             notified: Stored::read(NOTIFIED, state),
+            rewinds: Stored::read(REWINDS, state),
+            rebuilt: Vec::new(),
         };
         oversight.forget_unwatched();
         oversight
@@ -134,6 +143,7 @@ impl Oversight {
         self.history = History::read(state);
         self.losses = Losses::read(state);
         self.notified = Stored::read(NOTIFIED, state);
+        self.rewinds = Stored::read(REWINDS, state);
     }
 
     /// Applies a change of the shared state that the leader site has written.
@@ -141,6 +151,7 @@ impl Oversight {
         self.history.follow(key, text);
         self.losses.follow(key, text);
         self.notified.follow(key, text);
+        self.rewinds.follow(key, text);
     }
 
     pub(super) fn reconfigure(&mut self, setup: &Setup) {
@@ -168,6 +179,12 @@ impl Oversight {
     }
 
     fn take_changes(&mut self) -> Vec<StateChange> {
-        [self.history.take_changes(), self.losses.take_changes(), self.notified.take_changes()].concat()
+        [
+            self.history.take_changes(),
+            self.losses.take_changes(),
+            self.notified.take_changes(),
+            self.rewinds.take_changes(),
+        ]
+        .concat()
     }
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use pointsman_base::Now;
 use pointsman_order::{EvenIf, Guard, OrderKind, command};
+use pointsman_routing::return_triggers;
 use pointsman_workflow::{DatabaseRole, ExecutionId, Gate, Moved, NodeRole, OrderVerb, Plan, Subject};
 
 use super::database::Database;
@@ -33,6 +34,26 @@ impl Remedy {
     fn none(advice: String) -> Self {
         Self { advice, order: None }
     }
+}
+
+fn run(plan: Plan) -> OrderKind {
+    OrderKind::Run {
+        workflow: plan.workflow,
+        activate: Some(plan.activate),
+        deactivate: plan.deactivate,
+        parameters: BTreeMap::new(),
+        even_if: EvenIf::default(),
+    }
+}
+
+fn drop_slots(database: &Database, slots: &[(usize, Vec<String>)]) -> Remedy {
+    let each = slots.iter().map(|(server, names)| {
+        let statements = names
+            .iter()
+            .map(|name| format!(" SELECT pg_drop_replication_slot('{}');", name.replace('\'', "''")));
+        format!(" on {}:{}", database.name_of(*server), String::from_iter(statements))
+    });
+    Remedy::none(format!("Move their consumers to the writer. Then,{}", String::from_iter(each)))
 }
 
 impl Planner<'_> {
@@ -141,6 +162,21 @@ impl Planner<'_> {
                     "Run a `role: standby` stage for each of them, or rebuild them.".to_owned(),
                 );
             }
+            Problem::DivergedStandbys(servers) => return self.rebuild(database, servers[0], now),
+            Problem::IdleSlots(slots) => return drop_slots(database, slots),
+            Problem::Asynchronous(server, statements) => {
+                return Remedy::none(match statements.is_empty() {
+                    true => {
+                        "It needs the semi-synchronous plug-in, and a connected replica that has it enabled."
+                            .to_owned()
+                    }
+                    false => format!(
+                        "Once a semi-synchronous replica follows it, on {}: {};",
+                        database.name_of(*server),
+                        statements.join("; ")
+                    ),
+                });
+            }
             Problem::LoweredDurability(_) => {
                 let advice = "Pointsman restores synchronous_standby_names once a standby has caught up.";
                 return Remedy::none(advice.to_owned());
@@ -156,6 +192,38 @@ impl Planner<'_> {
         match self.move_to(database, problem, from, region(to), now) {
             Ok(order) => Remedy::order(advice, order),
             Err(first) => first,
+        }
+    }
+
+    /// How to give a diverged standby the writer's data.
+    fn rebuild(&self, database: &Database, server: usize, now: Now) -> Remedy {
+        let (op, name, region) = (&database.scope.op, database.name_of(server), database.region_of(server));
+        let confirm = OrderKind::ConfirmStandby {
+            cluster: op.cluster.clone(),
+            server: op.nodes[server].target.address.to_string(),
+        };
+        let writer = database.replication().only_writer().map(|at| database.region_of(at));
+        let run = writer.filter(|_| !op.is_managed()).and_then(|writer| {
+            let mut own = return_triggers(self.situation.setup)
+                .filter(|(_, trigger)| trigger.cluster == database.scope.id);
+            let plan = own.find_map(|(workflow, _)| {
+                self.plan(&workflow.name, Some(region), writer, &BTreeMap::new()).ok()
+            })?;
+            let objections = self.situation.admit(&plan, Initiator::Inquiry, now);
+            overriding_all(run(plan), objections).ok()
+        });
+        match run {
+            Some(run) => {
+                let confirm = command(&confirm, "rebuilt", now.wall);
+                Remedy::order(
+                    format!("If you have rebuilt {name} yourself, run `{confirm}`. Otherwise rebuild it:"),
+                    run,
+                )
+            }
+            None => Remedy::order(
+                format!("Dump what you need from {name}, and rebuild it as a copy of the writer. Then:"),
+                confirm,
+            ),
         }
     }
 
@@ -211,14 +279,7 @@ impl Planner<'_> {
         {
             return Err(cannot(refusal.why.clone()));
         }
-        let run = OrderKind::Run {
-            workflow: plan.workflow,
-            activate: Some(plan.activate),
-            deactivate: plan.deactivate,
-            parameters: BTreeMap::new(),
-            even_if: EvenIf::default(),
-        };
-        overriding_all(run, objections).map_err(quarantined)
+        overriding_all(run(plan), objections).map_err(quarantined)
     }
 
     /// Of the plans that promote a region, the one with the fewest objections.

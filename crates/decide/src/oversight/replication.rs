@@ -1,11 +1,17 @@
 //! Determines from one round of probes which standbys follow the only writer, and whether the database could survive
 //! the loss of the writer's region.
 
+use std::time::Duration;
+
 use pointsman_cluster::{DatabaseFacts, Facts, NodeView, WriterLog};
 use pointsman_workflow::{DatabaseOp, NodeRole};
 use serde::{Deserialize, Serialize};
 
+use crate::positions::Positions;
 use crate::seen::role;
+
+/// A standby may always take this long to apply what it has received, however little may be lost.
+const REPLAY_LAG_MIN: Duration = Duration::from_secs(10);
 
 /// Why a database could not survive the loss of its writer's region.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -17,10 +23,14 @@ pub enum Unprotected {
     SeveralWriters,
     /// No server outside the writer's region answers as a standby.
     NoStandby,
+    /// The best standby may have other data than the writer, whose log went backwards.
+    Diverged,
     /// The best standby does not stream from the writer.
     NotStreaming,
     /// The best standby's replay is paused, delayed or filtered.
     Delayed,
+    /// The best standby receives the log, and does not keep up with applying it.
+    NotApplying,
     /// The best standby lacks more than the cluster's lag bounds allow.
     Lagging,
     /// A reason that a later release has introduced.
@@ -118,6 +128,14 @@ impl<'a> Replication<'a> {
         false
     }
 
+    /// Whether a recorded rewind separates a server from the writer.
+    pub(super) fn has_diverged(self, positions: &Positions, server: usize, writer: usize) -> bool {
+        let address = |at: usize| self.op.nodes[at].target.address.to_string();
+        positions
+            .branches(&self.op.cluster)
+            .is_some_and(|branches| branches.differ(&address(server), &address(writer)))
+    }
+
     fn sender(self, standby: &DatabaseFacts) -> Option<usize> {
         self.servers().find(|at| match &standby.sender {
             Some((host, port)) => {
@@ -141,9 +159,9 @@ impl<'a> Replication<'a> {
         standby.timeline == writer.timeline || (standby.timeline < writer.timeline && may_be_later)
     }
 
-    /// Whether the database is protected; `None` if this round cannot tell. `log`: the history of the writer's log
-    /// position. `hidden_writer`: a standby streams from a server that does not answer.
-    pub(super) fn protection(self, log: Option<&WriterLog>, hidden_writer: bool) -> Option<Finding> {
+    /// Whether the database is protected; `None` if this round cannot tell.
+    /// `hidden_writer`: a standby streams from a server that does not answer.
+    pub(super) fn protection(self, positions: &Positions, hidden_writer: bool) -> Option<Finding> {
         let unprotected = |reason, description| Some(Finding { reason: Some(reason), description });
         // The probe itself has failed, so the server may be in any state.
         let is_unmeasured = |at: usize| {
@@ -163,7 +181,7 @@ impl<'a> Replication<'a> {
             };
         };
         let remote = || self.servers().filter(move |at| self.region(*at) != self.region(writer));
-        let findings = remote().map(|server| self.protection_by(server, writer, log));
+        let findings = remote().map(|server| self.protection_by(server, writer, positions));
         // The later a reason is declared, the closer its server is to protecting the database.
         match findings.min_by_key(|finding| finding.reason.map(std::cmp::Reverse)) {
             Some(best) if best.reason.is_some() && remote().any(is_unmeasured) => None,
@@ -174,7 +192,7 @@ impl<'a> Replication<'a> {
         }
     }
 
-    fn protection_by(self, server: usize, writer: usize, log: Option<&WriterLog>) -> Finding {
+    fn protection_by(self, server: usize, writer: usize, positions: &Positions) -> Finding {
         let (name, source) = (self.name(server), self.name(writer));
         let unprotected = |reason, description| Finding { reason: Some(reason), description };
         let standby = facts(&self.views[server]).filter(|it| it.standby);
@@ -188,6 +206,11 @@ impl<'a> Replication<'a> {
                 format!("the writer in {source} has no standby in another region: {name} {state}");
             return unprotected(Unprotected::NoStandby, description);
         };
+        if self.has_diverged(positions, server, writer) {
+            let description =
+                format!("the standby in {name} may have other data, because the writer's log went backwards");
+            return unprotected(Unprotected::Diverged, description);
+        }
         if !self.follows(server, writer) {
             let description = format!("the standby in {name} does not stream from the writer in {source}");
             return unprotected(Unprotected::NotStreaming, description);
@@ -196,13 +219,24 @@ impl<'a> Replication<'a> {
             let description = format!("the replay of the standby in {name} is paused, delayed or filtered");
             return unprotected(Unprotected::Delayed, description);
         }
-        // As in a promotion, only log that was not received counts: the standby replays the rest before it is promoted.
         let bounds = self.op.maximum_lag;
-        let log = log.filter(|log| (log.system, log.timeline) == (own.system, own.timeline));
+        let log = positions
+            .of(&self.op.cluster)
+            .filter(|log| (log.system, log.timeline) == (own.system, own.timeline));
         let exceeded = if own.received.saturating_sub(standby.received) > bounds.log {
             format!("{} (`maximum_lag_on_failover`)", bounds.size(self.op.unit()))
         } else if log.is_some_and(|log| log.lacked_by(standby.received).behind > bounds.time) {
             format!("{} (`maximum_lag_time_on_failover`)", pointsman_base::show_span(bounds.time))
+        } else if log
+            .is_some_and(|log| log.lacked_by(standby.replayed).behind > bounds.time.max(REPLAY_LAG_MIN))
+        {
+            let description =
+                format!("the standby in {name} receives the log, but does not keep up with applying it");
+            return unprotected(Unprotected::NotApplying, description);
+        } else if log.is_some_and(WriterLog::was_rewound) {
+            let description = "the writer or its log has changed outside a workflow, so a failover asks until all servers \
+                               answer and follow it: repair the others, or remove them from the configuration";
+            return unprotected(Unprotected::Diverged, description.to_owned());
         } else {
             let description = format!("the standby in {name} streams from the writer in {source}");
             return Finding { reason: None, description };

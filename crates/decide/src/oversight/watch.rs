@@ -187,7 +187,11 @@ impl Oversight {
             AlertKind::StrandedStandbys => STRANDED_GRACE,
             AlertKind::CrashingWriter if is_moving() => MOVE_GRACE,
             AlertKind::CrashingWriter => OUTAGE_GRACE,
-            AlertKind::LoweredDurability => Duration::ZERO,
+            // A replica needs a moment to connect to a new writer, and to catch up.
+            AlertKind::LoweredDurability if scope.op.mysql.is_some() => OUTAGE_GRACE,
+            AlertKind::LoweredDurability | AlertKind::DivergedStandbys => Duration::ZERO,
+            AlertKind::IdleSlots if engine.holder(&scope.op.cluster).is_some() => MOVE_GRACE,
+            AlertKind::IdleSlots => STRANDED_GRACE,
             AlertKind::SeveralWriters | AlertKind::UnfencedServers | AlertKind::Other => UNFENCED_GRACE,
         }
     }
@@ -313,6 +317,8 @@ impl Oversight {
         if situation.is_crashing(cluster) {
             assessment.problems.push(Problem::CrashingWriter);
         }
+        let has_moved = self.history.stored(cluster).is_some();
+        assessment.problems.extend(database.replication().differences(situation.positions, has_moved));
         let grace = AlertKind::ALL
             .map(|kind| (kind, self.grace(situation.setup, situation.engine, triggers, database, kind)));
         Some(Review { assessment, grace })

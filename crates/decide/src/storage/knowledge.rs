@@ -106,8 +106,14 @@ impl Storage {
         Ok(format!("{what}\nmake sure that no queries reach {site} until then, or validation will fail"))
     }
 
-    /// Logs and journals that an operator has lifted a safeguard of the sites. Returns `what`.
-    fn record_waiver(&mut self, events: &mut Vec<Event>, what: String, order: Order, now: Now) -> String {
+    /// Logs and journals that an operator has lifted a safeguard. Returns `what`.
+    pub(crate) fn record_waiver(
+        &mut self,
+        events: &mut Vec<Event>,
+        what: String,
+        order: Order,
+        now: Now,
+    ) -> String {
         let Order { owner, reason, .. } = order;
         let description = format!("{what}, by order of {owner}: {reason}");
         events.push(Event::Sites { what: SitesEvent::Waived, description });

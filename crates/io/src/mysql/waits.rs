@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use pointsman_cluster::SemiSync;
+
 use super::{MysqlFailure, Session};
 use crate::Contact;
 
@@ -48,6 +50,18 @@ impl Session {
             Some(Running { text: row.remove("info")?, age, state: row.remove("state").unwrap_or_default() })
         });
         Ok(each.collect())
+    }
+
+    /// The settings and the state of semi-synchronous replication.
+    ///
+    /// # Errors
+    /// The server does not answer.
+    pub async fn semi_sync(&mut self, contact: &Contact) -> Result<SemiSync, MysqlFailure> {
+        let mut rows = self.query(contact, "SHOW GLOBAL VARIABLES LIKE 'rpl_semi_sync%'").await?;
+        if !rows.is_empty() {
+            rows.extend(self.query(contact, "SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync%'").await?);
+        }
+        Ok(rows.iter().filter_map(|row| row.first()?.clone().zip(row.get(1)?.clone())).collect())
     }
 
     /// Whether any commit waits for a semi-synchronous replica. The commits behind it look as if they waited for the disk.

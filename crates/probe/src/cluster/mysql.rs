@@ -1,4 +1,4 @@
-//! MySQL and MariaDB with one writer and its replicas: one short session per member and round, with three queries.
+//! MySQL and MariaDB with one writer and its replicas: one short session per member and round, with a few queries.
 //!
 //! `read_only` is decisive: only a server without it accepts writes from applications. A read-only server without a
 //! replication source was fenced or has restarted. A correctly configured server starts read-only, so that an old
@@ -27,16 +27,37 @@ pub(super) async fn status(
     address: &HostPort,
     timeout: Duration,
 ) -> Result<Facts, Failure> {
-    let mut contact = Contact::new(timeout);
+    let mut contact = Contact::for_login(timeout);
     let asked = async {
         let mut session = open(&mut contact, net, &options.login, address).await?;
         let state = session.state(&contact).await?;
         let last_move = last_move(&mut session, &contact).await?;
-        session.finish(&contact, net);
-        Ok::<_, MysqlFailure>((state, last_move))
+        let is_unwritten =
+            state.role() == ServerRole::Idle && has_logged_nothing(&mut session, &contact).await?;
+        let resumed_at = is_unwritten.then(|| state.received.count());
+        // The role is known by now, so a failure of this query must not fail the check.
+        let semi_sync = match state.role() {
+            ServerRole::Writer => session.semi_sync(&contact).await.map(Some),
+            _ => Ok(None),
+        };
+        if semi_sync.is_ok() {
+            session.finish(&contact, net);
+        }
+        Ok::<_, MysqlFailure>(DatabaseFacts {
+            semi_sync: semi_sync.unwrap_or_default(),
+            resumed_at,
+            ..facts(state, last_move.as_ref())
+        })
     };
-    let (state, last_move) = asked.await.map_err(|error| error.failure)?;
-    Ok(Facts::Database(facts(state, last_move.as_ref())))
+    asked.await.map(Facts::Database).map_err(|error| error.failure)
+}
+
+/// Whether a server has written no transaction to its binary log since it started.
+async fn has_logged_nothing(session: &mut Session, contact: &Contact) -> Result<bool, MysqlFailure> {
+    match session.query(contact, "SHOW GLOBAL STATUS LIKE 'Binlog%cache_use'").await {
+        Err(MysqlFailure { code: Some(_), .. }) => Ok(false),
+        rows => Ok(rows?.iter().all(|row| matches!(row.get(1), Some(Some(count)) if count == "0"))),
+    }
 }
 
 /// The number of the last promotion, and the stage that the promotion or a later fence has reached.

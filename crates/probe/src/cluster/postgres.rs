@@ -20,6 +20,9 @@ use tokio_postgres::types::FromSql;
 /// Commits wait for as many synchronous standbys as `synchronous_standby_names` demands, or one if it gives
 /// no number. Connections whose state we may not see count as synchronous standbys.
 ///
+/// A primary resumes its log where recovery ended. After a clean start that is the end of the shutdown checkpoint, which
+/// has at most 160 bytes.
+///
 /// PostgreSQL 10 has no columns for the sender, and 11 no setting for the delay: they are read so that they may be
 /// missing.
 const STATUS_QUERY: &str = "
@@ -64,7 +67,16 @@ SELECT (SELECT system_identifier FROM pg_control_system()) AS system,
        (SELECT count(*) FROM pg_roles WHERE rolcanlogin
            AND CASE WHEN cardinality($1::text[]) > 0 THEN rolname = ANY ($1::text[])
                     ELSE NOT rolsuper AND NOT rolreplication AND rolname <> session_user END) AS free,
-       to_regclass('pointsman.fenced_role') IS NOT NULL AS has_fence";
+       to_regclass('pointsman.fenced_role') IS NOT NULL AS has_fence,
+       CASE WHEN NOT pg_is_in_recovery() THEN (pg_current_wal_flush_lsn() - '0/0'::pg_lsn)::text END AS flushed,
+       CASE WHEN NOT pg_is_in_recovery()
+            THEN coalesce(pg_last_wal_replay_lsn() - '0/0'::pg_lsn,
+                          (SELECT checkpoint_lsn - '0/0'::pg_lsn + 160 FROM pg_control_checkpoint()
+                           WHERE checkpoint_time <= pg_postmaster_start_time()))::text END AS resumed_at,
+       ARRAY(SELECT slot_name::text FROM pg_replication_slots AS slot
+             WHERE pg_is_in_recovery() AND NOT active AND restart_lsn IS NOT NULL
+               AND to_jsonb(slot) ->> 'synced' IS DISTINCT FROM 'true'
+             ORDER BY 1 LIMIT 20) AS idle_slots";
 
 /// Reads a server's own state.
 pub(super) async fn status(
@@ -73,7 +85,7 @@ pub(super) async fn status(
     target: &DatabaseTarget,
     timeout: Duration,
 ) -> Result<Facts, Failure> {
-    let mut contact = Contact::new(timeout);
+    let mut contact = Contact::for_login(timeout);
     let asked = ask(net, options, target, &mut contact).await;
     asked.map(Facts::Database).map_err(|error| error.failure)
 }
@@ -152,6 +164,7 @@ async fn fenced(
 
 fn facts(row: &Row, fenced: Option<bool>) -> Option<DatabaseFacts> {
     let position = |column: &str| get::<&str>(row, column)?.parse::<u64>().ok();
+    let received = position("received")?;
     Some(DatabaseFacts {
         // The server returns this unsigned number as a signed one.
         system: get::<i64>(row, "system")?.cast_unsigned(),
@@ -161,7 +174,10 @@ fn facts(row: &Row, fenced: Option<bool>) -> Option<DatabaseFacts> {
         fenced: fenced?,
         commits_wait: get(row, "commits_wait")?,
         timeline: u32::try_from(get::<i64>(row, "timeline")?).ok()?,
-        received: position("received")?,
+        received,
+        unflushed: position("flushed").map_or(0, |flushed| received.saturating_sub(flushed)),
+        resumed_at: position("resumed_at").map(|at| at.min(received)),
+        idle_slots: get(row, "idle_slots").unwrap_or_default(),
         replayed: position("replayed")?,
         streaming: get(row, "streaming")?,
         sender: get(row, "sender_host")

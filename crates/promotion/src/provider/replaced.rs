@@ -114,6 +114,9 @@ pub fn rejoin(snapshot: &Snapshot, request: &Request<'_>, id: ServerId) -> Resul
         return Ok(Rejoin::Wait(format!("its operator has yet to demote {name}")));
     }
 
+    if request.op.have_diverged(id, writer) {
+        return Ok(Rejoin::Rebuild(writer));
+    }
     let has_promotion = by_promotion(own, writers).is_eq();
     let fork = writers.record.as_ref().and_then(|record| record.notes.took_over.as_ref());
     let has_diverged = !has_promotion

@@ -21,6 +21,8 @@ pub enum Trial {
     /// The writer had refused the server before this attempt. If the writer was restored, it may have given the server's
     /// GTIDs to other transactions since, so that a repoint would succeed.
     RefusedEarlier,
+    /// A recorded rewind separates the server from the writer, so a repoint that succeeds would prove nothing.
+    Diverged,
     /// Replication has not failed for good.
     Running,
     /// The writer cannot send its binary log from the server's position.
@@ -62,7 +64,7 @@ pub fn next(
         Trial::NotMade if lost.is_nothing() && !follows => return Ok(Next::Repoint),
         Trial::NotMade | Trial::Running if lost.is_nothing() => return Ok(Next::CatchUp),
         Trial::NotMade | Trial::Running | Trial::Refused => lost,
-        Trial::RefusedEarlier | Trial::Conflicts => Counted { exact: false, ..lost },
+        Trial::RefusedEarlier | Trial::Diverged | Trial::Conflicts => Counted { exact: false, ..lost },
     };
     approved(case, (id, writer), lost, policy)?;
     // GTIDs do not cover changes outside the binary log, so even a count of zero proves nothing about the old data.

@@ -63,6 +63,7 @@ pub fn assess(
     let upstream = snapshot.state(id).and_then(|own| snapshot.upstream(own)).map(|(upstream, _)| upstream);
     let next = match next(snapshot, id, writer, facts.installation) {
         Next::CatchUp if facts.is_awaited && upstream != Some(writer) => Next::Compare,
+        Next::CatchUp if !is_changed && request.op.have_diverged(id, writer) => Next::Compare,
         next => next,
     };
     match next {

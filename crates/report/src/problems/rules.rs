@@ -186,13 +186,19 @@ fn databases(status: &Status) -> Vec<Problem> {
             AlertKind::UnfencedServers => "has unfenced servers",
             AlertKind::StrandedStandbys => "has standbys that do not follow the writer",
             AlertKind::LoweredDurability => "commits without a synchronous standby",
+            AlertKind::DivergedStandbys => "has standbys that may have other data",
+            AlertKind::IdleSlots => "has unused replication slots",
             AlertKind::Other => "has an alert",
         };
         let (about, summary) =
             (Subject::Cluster(alert.cluster.clone()), format!("`{}` {what}", alert.cluster));
         let is_risk = matches!(
             alert.kind,
-            AlertKind::UnreachableWriter | AlertKind::StrandedStandbys | AlertKind::LoweredDurability
+            AlertKind::UnreachableWriter
+                | AlertKind::StrandedStandbys
+                | AlertKind::LoweredDurability
+                | AlertKind::DivergedStandbys
+                | AlertKind::IdleSlots
         );
         let problem =
             Problem::new(Kind::DatabaseAlert, if is_risk { Warning } else { Critical }, about, summary);

@@ -179,7 +179,7 @@ impl Cluster {
     pub fn start(&mut self, at: usize) {
         let server = &mut self.servers[at];
         if !server.is_running() {
-            server.power = Power::Running;
+            (server.power, server.resumed_at) = (Power::Running, server.log.end().position);
             match self.product {
                 Product::Valkey => self.load_append_only_file(at),
                 _ => server.is_read_only = self.starts_read_only || !server.is_primary(),

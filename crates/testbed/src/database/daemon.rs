@@ -5,11 +5,13 @@ mod world;
 use std::collections::BTreeMap;
 
 use pointsman_base::Token;
-use pointsman_cluster::WriterLog;
+use pointsman_cluster::{Rewinds, WriterLog};
 use pointsman_config::{
     DatabaseProvider, DatabaseTarget, HostPort, MaximumLag, PostgresTls, UnreachableWriter,
 };
-use pointsman_workflow::{Act, ApplicationOp, DatabaseNode, DatabaseOp, DatabaseRole, Hazard, MysqlOp};
+use pointsman_workflow::{
+    Act, ApplicationOp, DatabaseContext, DatabaseNode, DatabaseOp, DatabaseRole, Hazard, MysqlOp,
+};
 
 use super::cluster::Cluster;
 use super::log::Product;
@@ -43,6 +45,7 @@ pub(super) struct Daemon {
 #[derive(Clone, Default)]
 pub(super) struct Memory {
     pub log: Option<WriterLog>,
+    pub rewinds: Rewinds,
     /// What the probes have shown, as ground truth. Only the checks use it.
     pub witnessed: Witnessed,
 }
@@ -114,6 +117,7 @@ impl Daemon {
             sighted_writers: Vec::new(),
             lost_writer: None,
             writer_health: None,
+            context: Box::default(),
             rejoins: Vec::new(),
             poolers: Vec::new(),
             may_commit_alone: false,
@@ -155,8 +159,16 @@ impl Daemon {
         let first = op.nodes.iter().position(|node| node.region == op.region).unwrap_or(target);
         op.nodes.swap(first, target);
         op.writer_log = self.memory.log.clone().map(Box::new);
+        op.context = self.context();
         op.promoted = self.promotion.map(|(_, token)| token);
         op
+    }
+
+    pub fn context(&self) -> Box<DatabaseContext> {
+        Box::new(DatabaseContext {
+            branches: self.memory.rewinds.branches().clone(),
+            ..DatabaseContext::default()
+        })
     }
 
     pub fn owes_fence(&self, server: usize) -> bool {

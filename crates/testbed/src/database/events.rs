@@ -145,6 +145,7 @@ impl World {
             Fault::PausedReplay => server.is_paused = true,
             Fault::Filter => server.is_filtered = true,
             Fault::LostTail | Fault::Restore => {
+                self.truth.may_have_diverged = true;
                 let entries = server.log.entries();
                 // A crash loses only what was not flushed, and Pointsman's own commits are.
                 let unflushed =
@@ -170,6 +171,7 @@ impl World {
                         object.declare(at, object.source);
                     }
 
+                    self.truth.may_have_diverged = true;
                     self.cluster.promote(at);
                 }
                 self.cluster.open(at);

@@ -70,6 +70,10 @@ impl World {
             return;
         }
         self.pass(2);
+        // Without a restore, an alert that needs an operator is a defect.
+        if let Some(writer) = self.healthy_writer().filter(|_| self.truth.may_have_diverged) {
+            self.confirm_standbys(writer);
+        }
         let target = self.rng.usize(self.cluster.all());
         self.check_readiness(self.cluster.servers[target].region);
         let servers = &self.cluster.servers;

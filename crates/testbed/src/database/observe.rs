@@ -130,6 +130,16 @@ impl Cluster {
         }
     }
 
+    /// Where a PostgreSQL primary reports that its recovery has ended. A read-only MySQL server reports only that it has
+    /// written nothing since.
+    pub fn resumed_at(&self, at: usize) -> Option<u64> {
+        let server = &self.servers[at];
+        let is_unwritten =
+            self.product.has_gtids() && !server.is_open() && server.position() == server.resumed_at;
+        ((self.is_postgres() || is_unwritten) && server.is_primary())
+            .then(|| server.forked_at.unwrap_or(server.resumed_at))
+    }
+
     /// One round of probes.
     pub fn round(&self) -> Round {
         let view = |at: usize| match self.probed_role(at) {
@@ -154,6 +164,8 @@ impl Cluster {
                 Product::Valkey => server.offsets().current.id,
                 _ => address(source),
             }),
+            started: if self.is_postgres() { 1 + at as u64 + 10 * u64::from(server.starts) } else { 0 },
+            resumed_at: self.resumed_at(at),
             standby: role == NodeRole::Standby,
             fenced: role == NodeRole::Fenced,
             timeline: server.timeline(),

@@ -20,31 +20,45 @@ use super::attempt::Attempt;
 use super::log::{Commits, Product};
 use super::observe::address;
 use super::server::Holder;
-use super::truth::{Glimpse, numbers, promotion_in};
+use super::truth::{Glimpse, Witnessed, numbers, promotion_in};
 
 /// By how many seconds a time that the daemon has measured may differ from the true one.
 const TOLERANCE: u64 = 2;
 
-/// Unknowable: a MySQL server that has lost a part of its log gives the same GTIDs to other transactions. The GTID sets
-/// of two servers that have different ones of these do not show what either lacks.
-fn shares_gtids(world: &World, one: usize, other: usize) -> bool {
-    let [one, other] = [one, other].map(|at| &world.cluster.servers[at].log);
-    world.cluster.product.has_gtids() && (one.has_reused_gtid_in(other) || other.has_reused_gtid_in(one))
-}
-
 impl Attempt {
+    /// Whether two logs part at an entry whose loss the probes had shown before this call.
+    fn part_visibly(&self, world: &World, one: usize, other: usize) -> bool {
+        let logs = [one, other].map(|at| &world.cluster.servers[at].log);
+        let common = logs[0].common_entries(logs[1]);
+        let Witnessed { dropped, newest, .. } = &self.sight.witnessed;
+        let mut first = logs.iter().filter_map(|log| log.entries().get(common));
+        // GTIDs stay comparable until the server reuses one, which only a later probe shows.
+        let is_seen =
+            !world.cluster.product.has_gtids() || first.clone().all(|entry| entry.id <= newest[entry.gtid.0]);
+        is_seen && first.any(|entry| dropped.contains(&entry.id))
+    }
+
+    /// Unknowable: that a MySQL server has given the same GTIDs to other transactions, if no probe saw it lose them.
+    fn shares_gtids(&self, world: &World, one: usize, other: usize) -> bool {
+        let [own, others] = [one, other].map(|at| &world.cluster.servers[at].log);
+        world.cluster.product.has_gtids()
+            && (own.has_reused_gtid_in(others) || others.has_reused_gtid_in(own))
+            && !self.part_visibly(world, one, other)
+    }
+
     /// The commits that `server` had at the snapshot, and that `other` had neither then nor has now.
     fn lacked(&self, world: &World, server: usize, other: usize) -> Commits {
         let has = self.sight.servers[other].commits | world.cluster.servers[other].commits();
         let lacked = self.sight.servers[server].commits & !has;
-        if lacked != 0 && shares_gtids(world, server, other) { 0 } else { lacked }
+        if lacked != 0 && self.shares_gtids(world, server, other) { 0 } else { lacked }
     }
 
-    /// Unknowable: PostgreSQL does not show that two logs differ under one timeline number. An observer learns it only by
-    /// seeing the writer's position go backwards, or by finding a primary at each of the two.
+    /// Unknowable: that two PostgreSQL logs differ under one timeline number, if no probe saw a primary lose log.
     fn is_indistinguishable(&self, world: &World, server: usize, other: usize) -> bool {
-        let [server, other] = [server, other].map(|at| &world.cluster.servers[at]);
-        server.product == Product::Postgres && server.log.is_overwritten_in(&other.log)
+        let [own, others] = [server, other].map(|at| &world.cluster.servers[at]);
+        own.product == Product::Postgres
+            && own.log.is_overwritten_in(&others.log)
+            && !self.part_visibly(world, server, other)
     }
 
     fn are_indistinguishable(&self, world: &World, one: usize, other: usize) -> bool {
@@ -72,17 +86,17 @@ impl Attempt {
             let lacked = self.lacked(world, at, candidate) & !world.truth.given_up;
             if by.is_none_or(|by| by >= world.truth.size(lacked))
                 || self.are_indistinguishable(world, at, candidate)
-                || world.cluster.all().any(|other| shares_gtids(world, at, other))
+                || world.cluster.all().any(|other| self.shares_gtids(world, at, other))
             {
                 let lacked = self.sight.servers[at].commits & !self.sight.servers[candidate].commits;
-                let twins = world.cluster.all().filter(|other| shares_gtids(world, at, *other));
+                let twins = world.cluster.all().filter(|other| self.shares_gtids(world, at, *other));
                 world.truth.given_up |=
                     twins.fold(lacked, |all, twin| all | self.lacked(world, twin, candidate));
             }
         }
     }
 
-    /// Whether a server was restarted, has changed its role or has discarded commits since the snapshot.
+    /// Unknowable: that a server was restarted, has changed its role or has discarded commits since the snapshot.
     fn has_changed(&self, world: &World, at: usize) -> bool {
         let (was, is) = (self.sight.servers[at], &world.cluster.servers[at]);
         was.answers
@@ -94,15 +108,8 @@ impl Attempt {
     fn check_kept(&self, world: &mut World, server: usize, candidate: usize, doing: &str) {
         self.note_given_up(world, candidate);
         let lacked = self.lacked(world, server, candidate) & !world.truth.given_up;
-        let (own, witnessed) = (&world.cluster.servers[server], &self.sight.witnessed);
-        // A limit of the probes: they watch one log, and forget its rewind when a later timeline accepts writes.
-        let is_forgotten = world.cluster.all().any(|at| {
-            self.sight.servers[at].accepts_writes && world.cluster.servers[at].timeline() > own.timeline()
-        });
-        let was_rewound = witnessed.is_rewound && witnessed.progress.0 == own.timeline() && !is_forgotten;
-        // A limit of the rules: a standby counts as following until it closes a connection that its source has lost.
-        let is_unknowable = !own.is_primary()
-            && (!was_rewound || self.sight.servers[server].is_cut_off)
+        // A second primary, or a standby with more log, shows the difference even then.
+        let is_unknowable = !world.cluster.servers[server].is_primary()
             && self.sight.servers[server].position <= world.cluster.servers[candidate].log.end().position
             && self.is_indistinguishable(world, server, candidate);
         let has_changed = world.cluster.all().any(|at| self.has_changed(world, at));
@@ -186,7 +193,7 @@ impl Attempt {
         if !seen.answers {
             self.note_given_up(world, candidate);
             self.check_consent(world, writer, seen);
-            if self.sight.witnessed.is_rewound || !self.are_indistinguishable(world, writer, candidate) {
+            if !self.are_indistinguishable(world, writer, candidate) {
                 // Unknowable: what privileged clients commit at a closed server, which probes do not take for a writer.
                 self.check_loss(
                     world,

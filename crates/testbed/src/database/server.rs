@@ -65,6 +65,8 @@ pub(super) struct Server {
     pub is_read_only: bool,
     /// PostgreSQL: where this process left recovery.
     pub forked_at: Option<u64>,
+    /// Where its log ended when this process started.
+    pub resumed_at: u64,
     pub privileged: Option<Privileged>,
     pub lock: Option<Holder>,
     /// Valkey: its replication IDs.
@@ -89,6 +91,7 @@ impl Server {
             is_filtered: false,
             is_read_only: source.is_some(),
             forked_at: None,
+            resumed_at: 0,
             privileged: None,
             lock: None,
             ids: Ids::default(),

@@ -47,7 +47,8 @@ impl Attempt {
             Step::Count { server, against } => {
                 let cut = against.as_ref().or(self.took_over.as_ref());
                 if let (Some(cut), Ok(at)) = (cut, self.session(world, *server)) {
-                    let counted = self.count(world, *server, cut);
+                    let counted =
+                        self.count(world, *server, cut).unless_diverged(&self.op, *server, plan.writer);
                     trace!(world, "  s{at}: {counted:?}");
                     self.check_count(world, plan, at, counted);
                     if counted.is_nothing() || self.op.redis {
@@ -252,7 +253,7 @@ impl Attempt {
         if let Some(Log::Gtids { received, .. }) = self.snapshot.state(id).map(|state| &state.log) {
             let read = if server.product == Product::Mysql { GtidSet::mysql } else { GtidSet::mariadb };
             let transactions = read(&cut.snapshot).map_or(u64::MAX, |cut| cut.lacks(received));
-            return Counted { transactions, bytes: None, exact: true };
+            return Counted { transactions, bytes: None, exact: !cut.late };
         }
         if let Some((state, cut)) = self.snapshot.state(id).zip(Offsets::parse(&cut.snapshot))
             && let Log::Offsets(own) = &state.log

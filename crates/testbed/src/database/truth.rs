@@ -2,6 +2,7 @@
 
 mod world;
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use pointsman_base::Token;
@@ -20,6 +21,8 @@ pub(super) struct Truth {
     pub heard_at: [u64; SERVERS_MAX],
     /// The commits that privileged clients have made at a closed server.
     pub privileged: Commits,
+    /// Some server was restored, has lost the end of its log, or was promoted by hand.
+    pub may_have_diverged: bool,
     /// The commits whose loss an operator has approved.
     pub given_up: Commits,
     /// The servers that a completed promotion has replaced without a fence, and that have not been closed since.
@@ -61,12 +64,12 @@ pub(super) struct Witnessed {
     pub first_seen: Vec<(u64, Commits)>,
     /// The servers that accepted writes when they last answered.
     pub is_open: [bool; SERVERS_MAX],
-    /// The writer's timeline and position when it last answered.
-    pub progress: (u32, u64),
-    /// The timeline of the last server that was the only one to answer as a writer.
-    pub watched: u32,
-    /// The writer's position went backwards on this timeline, and not all servers have followed it since.
-    pub is_rewound: bool,
+    /// Each server that was a primary when it last answered: its timeline, its position, and the IDs of its entries.
+    pub primaries: [Option<(u32, u64, Vec<u32>)>; SERVERS_MAX],
+    /// The entries that a primary had, and has visibly lost: it has reported less log than before.
+    pub dropped: BTreeSet<u32>,
+    /// For each server, the newest entry that it had when it last answered as a primary.
+    pub newest: [u32; SERVERS_MAX],
 }
 
 /// The truth about all servers at the time of a snapshot.
@@ -92,8 +95,6 @@ pub(super) struct Glimpse {
     pub has_visible_writer: bool,
     pub is_filtered: bool,
     pub is_primary: bool,
-    /// It is a standby whose connection is open, although no message arrives.
-    pub is_cut_off: bool,
     pub reachable_at: u64,
     pub heard_at: u64,
 }

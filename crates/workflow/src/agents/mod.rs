@@ -209,6 +209,7 @@ impl Spec {
 /// What a stage does, by agent.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[allow(clippy::large_enum_variant, reason = "a plan has few operations")]
 pub enum Op {
     /// Waits for approval.
     Approval(approval::ApprovalOp),

@@ -5,6 +5,7 @@ pub(super) mod directory;
 pub(super) mod kept;
 pub(super) mod log;
 pub(super) mod progress;
+mod rebuilt;
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -16,7 +17,7 @@ use pointsman_config::{DatabaseHost, HostProduct};
 use pointsman_io::Deadline;
 use pointsman_promotion::rejoin::STALLED_AFTER;
 use pointsman_promotion::{ServerId, State, Unique};
-use pointsman_workflow::{ARCHIVE_GAP, Act, Call, DatabaseOp, Finding, ONLY_THERE, Outcome, Retry};
+use pointsman_workflow::{ARCHIVE_GAP, Act, Call, DatabaseOp, Finding, ONLY_THERE, Outcome, REBUILT, Retry};
 
 use self::directory::{Directory, Layout};
 use crate::{Agents, CallResult, not_applied};
@@ -146,6 +147,7 @@ impl Summary {
         execution: &str,
         writer: Option<&State>,
     ) -> CallResult<()> {
+        self.outputs.extend(directory.rebuilt_by(execution).map(|servers| (REBUILT.to_owned(), servers)));
         directory.note_rejoin(execution, writer.and_then(State::promotion)).map_err(failed)?;
         let mut paths = Vec::new();
         for copy in directory.kept_for(execution) {

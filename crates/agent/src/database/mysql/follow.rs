@@ -27,6 +27,7 @@ pub(super) async fn obstacle(node: &Node, task: Task<'_>) -> Option<String> {
 /// Makes a server replicate from the writer. Returns what was done or what remains to be done, for operators.
 pub(super) async fn follow(node: &mut Node, task: Task<'_>, writer: &DatabaseNode) -> String {
     let (region, new) = (task.op.name_of(&node.spec), task.op.name_of(writer));
+    super::role::give_up(node, task).await;
     let Some((user, password)) = task.op.mysql.as_ref().and_then(|op| op.replication.as_ref()) else {
         let statements = statements(node, &writer.target.address, task, ("'…'", "'…'"));
         return format!("to let {region} follow {new}, there: {};", statements.join("; "));

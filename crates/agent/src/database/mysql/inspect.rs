@@ -149,13 +149,7 @@ async fn readiness(
         );
         defects.push(Defect::new(Concern::Note, what));
     }
-    if settings.is("rpl_semi_sync_source_enabled", "ON") && node.role() == ServerRole::Writer {
-        let what = format!(
-            "{name} uses semi-synchronous replication, and a move does not carry the rpl_semi_sync_* settings over: \
-             enable both sides on every server"
-        );
-        defects.push(Defect::new(Concern::Note, what));
-    }
+    defects.extend(super::role::obstacle(node, task).await?);
     if let Some(source) = node.state.source.clone().filter(|_| node.role() == ServerRole::Replica) {
         defects.extend(Defect::of_delay(name, Duration::from_secs(source.delay), "SQL_Delay"));
         let (setting, _) = settings.receiver_timeout();
@@ -169,7 +163,7 @@ async fn readiness(
     if let Some((user, password)) =
         task.op.application.proof.as_ref().filter(|_| node.role() == ServerRole::Writer)
     {
-        let mut contact = Contact::new(task.deadline.left().min(LOGIN_TIME_MAX));
+        let mut contact = Contact::new(task.deadline.left().min(task.or_distant(LOGIN_TIME_MAX)));
         if let Err(error) = log_in(&mut contact, task, &node.spec, (user, password.as_ref())).await {
             let what = format!("{name}: `{user}`, which is used to verify writes, cannot log in: {error}");
             defects.push(Defect::new(Concern::Readiness, what));

@@ -24,6 +24,7 @@ mod proof;
 mod record;
 pub(super) mod rejoin;
 mod privileges;
+mod role;
 mod settings;
 mod writers;
 
@@ -181,7 +182,7 @@ impl Server for Node {
         let odd = || MysqlFailure::from(Failure::rubbish("the record of the promotion has no valid GTIDs"));
         // The server is not read again: a replica may have got more from the writer since the cut.
         let transactions = read(&cut.snapshot).ok_or_else(odd)?.lacks(&self.state.received);
-        Ok(Counted { transactions, bytes: None, exact: true })
+        Ok(Counted { transactions, bytes: None, exact: !cut.late })
     }
 
     async fn follow(&mut self, task: Task<'_>, (writer, state): (&DatabaseNode, &State)) -> Option<String> {
@@ -199,6 +200,10 @@ impl Server for Node {
             .as_ref()
             .is_some_and(|source| source.runs() && state.names.contains(&source.id));
         if follows { None } else { Some(follow::follow(self, task, writer).await) }
+    }
+
+    async fn assume_role(&mut self, task: Task<'_>, expects_standby: bool) -> Option<String> {
+        role::assume(self, task, expects_standby).await
     }
 
     fn unfence(_: &[String]) -> String {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pointsman_cluster::GtidSet;
+use pointsman_cluster::{GtidSet, SemiSync};
 use pointsman_config::PostgresTls;
 use pointsman_io::mysql::{
     Login, MysqlFailure, NamedRow, Product, Row, Running, ServerRole, ServerState, Session, quoted,
@@ -42,7 +42,7 @@ impl Node {
         spec: &DatabaseNode,
         budget: Duration,
     ) -> Result<Self, MysqlFailure> {
-        let mut contact = Contact::new(task.deadline.left().min(budget));
+        let mut contact = Contact::for_login(task.deadline.left().min(budget));
         let target = &spec.target;
         let mut session = log_in(&mut contact, task, spec, (&target.user, task.op.password.as_ref())).await?;
         let (name, least) = match session.product() {
@@ -98,6 +98,11 @@ impl Node {
         let rows = self.session.query(&contact, sql).await;
         self.disk_fails |= rows.as_ref().is_err_and(MysqlFailure::is_of_disk);
         rows
+    }
+
+    pub(super) async fn semi_sync(&mut self, task: Task<'_>) -> Result<SemiSync, MysqlFailure> {
+        let contact = self.contact(task);
+        self.session.semi_sync(&contact).await
     }
 
     pub(super) async fn commits_wait_for_disk(&mut self, task: Task<'_>) -> Result<bool, MysqlFailure> {

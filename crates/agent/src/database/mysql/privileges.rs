@@ -44,6 +44,30 @@ pub(super) struct Lacking {
 impl Node {
     /// Every privilege that is missing on this server.
     pub(super) async fn lacking(&mut self, task: Task<'_>) -> Result<Vec<Lacking>, MysqlFailure> {
+        let (has, user) = self.privileges(task).await?;
+        Ok(missing(self.state.product, self.version(), &has, &user))
+    }
+
+    /// The statement that grants one of MariaDB's administrative privileges; `None` if the user has it.
+    pub(super) async fn missing_grant(
+        &mut self,
+        task: Task<'_>,
+        privilege: &str,
+    ) -> Result<Option<String>, MysqlFailure> {
+        let (has, user) = self.privileges(task).await?;
+        let includes = |it: &str| {
+            [privilege, "ALL PRIVILEGES"].contains(&it)
+                || (it == "SUPER" && self.version() < SUPER_IS_LESS_SINCE)
+        };
+        Ok((!has.iter().any(|(schema, it)| schema.is_empty() && includes(it)))
+            .then(|| format!("GRANT {privilege} ON *.* TO {user};")))
+    }
+
+    /// The user's privileges with their schemas, and its name in SQL.
+    async fn privileges(
+        &mut self,
+        task: Task<'_>,
+    ) -> Result<(BTreeSet<(String, String)>, String), MysqlFailure> {
         const PRIVILEGES: &str = "
             SELECT '', privilege_type FROM information_schema.user_privileges
              WHERE grantee = CONCAT('''', REPLACE(CURRENT_USER(), '@', '''@'''), '''')
@@ -59,7 +83,7 @@ impl Node {
         let grants = self.sql(task, "SHOW GRANTS").await?;
         has.extend(grants.iter().filter_map(|row| granted(row.first()?.as_deref()?)).flatten());
         let user = self.value(task, "SELECT CONCAT('`', REPLACE(CURRENT_USER(), '@', '`@`'), '`')").await?;
-        Ok(missing(self.state.product, self.version(), &has, &user))
+        Ok((has, user))
     }
 }
 

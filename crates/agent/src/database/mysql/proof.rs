@@ -37,7 +37,7 @@ pub(super) enum Writes {
 
 pub(super) async fn writes(node: &Node, task: Task<'_>) -> Writes {
     let Some((user, password)) = &task.op.application.proof else { return Writes::NotTried };
-    let mut contact = Contact::new(task.deadline.left().min(TIME_MAX));
+    let mut contact = Contact::new(task.deadline.left().min(task.or_distant(TIME_MAX)));
     let tried = async {
         let mut session = log_in(&mut contact, task, &node.spec, (user, password.as_ref())).await?;
         session.query(&contact, WRITE).await
@@ -58,7 +58,7 @@ pub(super) async fn privileged(node: &Node, task: Task<'_>) -> Option<String> {
     const PASSES: &str = "SELECT 1 FROM information_schema.user_privileges WHERE privilege_type = 'READ_ONLY ADMIN' \
         AND grantee = CONCAT('''', REPLACE(CURRENT_USER(), '@', '''@'''), '''')";
     let (user, password) = task.op.application.proof.as_ref()?;
-    let mut contact = Contact::new(task.deadline.left().min(TIME_MAX));
+    let mut contact = Contact::new(task.deadline.left().min(task.or_distant(TIME_MAX)));
     let mut session = log_in(&mut contact, task, &node.spec, (user, password.as_ref())).await.ok()?;
     session.query(&contact, PASSES).await.ok()?.first().map(|_| user.clone())
 }

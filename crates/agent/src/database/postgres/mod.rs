@@ -194,7 +194,15 @@ impl Server for Node {
             durability::lower(self, task).await?;
         }
         operators::await_restart(self, task).await?;
-        takeover::prove(self, task, entry).await
+        let proof = takeover::prove(self, task, entry).await?;
+        Ok(match operators::needs_restart(self, task).await {
+            true => format!("{proof}; its operator has yet to restart it, which will end all sessions"),
+            false => proof,
+        })
+    }
+
+    fn expect_restarts(&mut self, instances: u32) {
+        self.restarts = instances;
     }
 
     async fn count(&mut self, task: Task<'_>, cut: &TookOver) -> Result<Counted, NoAnswer> {

@@ -35,6 +35,8 @@ pub(in crate::database) struct Node {
     pub(super) pooled: Option<bool>,
     /// The wait for the operator's restart after a promotion is over.
     pub(super) has_awaited_restart: bool,
+    /// See [`Declaration::restarts`](pointsman_promotion::Declaration::restarts).
+    pub(super) restarts: u32,
 }
 
 /// What a node reports about itself.
@@ -115,7 +117,7 @@ impl Node {
         spec: &DatabaseNode,
         budget: Duration,
     ) -> Result<Self, SqlFailure> {
-        let mut contact = Contact::new(task.deadline.left().min(budget));
+        let mut contact = Contact::for_login(task.deadline.left().min(budget));
         let session = log_in(&mut contact, task, spec, None).await?;
         // A little longer than the attempt, so that the server never gives up first.
         let longest = format!("{}ms", (task.call.timeout + Duration::from_secs(10)).as_millis());
@@ -134,6 +136,7 @@ impl Node {
             record: None,
             pooled: None,
             has_awaited_restart: false,
+            restarts: 0,
         })
     }
 
@@ -143,7 +146,7 @@ impl Node {
         task: Task<'_>,
         database: &str,
     ) -> Result<Session, SqlFailure> {
-        let mut contact = Contact::new(task.deadline.left().min(ANOTHER_TIME_MAX));
+        let mut contact = Contact::new(task.deadline.left().min(task.or_distant(ANOTHER_TIME_MAX)));
         let mut spec = self.spec.clone();
         database.clone_into(&mut spec.target.database);
         // A host name with several addresses must not lead to another server now.

@@ -11,6 +11,8 @@ use crate::database::task::{Task, stopped};
 
 /// How long an operator may take to begin the restart. With `primaryUpdateStrategy: supervised` it never does.
 const RESTART_BEGINS_WITHIN: Duration = Duration::from_secs(20);
+/// How long it may take to replace the pod of each replica before that.
+const REPLICA_RESTARTS_WITHIN: Duration = Duration::from_secs(45);
 const CHECK_EVERY: Duration = Duration::from_millis(200);
 const OPEN_TIME_MAX: Duration = Duration::from_secs(2);
 
@@ -47,15 +49,16 @@ pub(super) async fn interference(node: &Node, task: Task<'_>) -> Result<Option<D
 /// Waits for the restart with which CloudNativePG changes `archive_mode` after a promotion. The server refuses logins
 /// until its sessions have ended, so clients must not be sent there before.
 pub(super) async fn await_restart(node: &mut Node, task: Task<'_>) -> CallResult<()> {
-    let begun = task.deadline.within(RESTART_BEGINS_WITHIN.min(task.deadline.left() / 2));
-    if task.op.provider.is_none() || node.has_awaited_restart || !needs_restart(node, task).await {
+    let patience = RESTART_BEGINS_WITHIN + REPLICA_RESTARTS_WITHIN * node.restarts.saturating_sub(1);
+    let begun = task.deadline.within(patience.min(task.deadline.left() * 2 / 3));
+    if node.has_awaited_restart || !needs_restart(node, task).await {
         return Ok(());
     }
     loop {
         // The statement ends its own session, so it always fails.
         let _ = node.session.simple("SELECT pg_terminate_backend(pg_backend_pid())", task.statement()).await;
         let has_time = task.deadline.less(OPEN_TIME_MAX).sleep(CHECK_EVERY).await.is_ok();
-        match Node::connect(task, &node.spec, OPEN_TIME_MAX).await {
+        match Node::connect(task, &node.spec, task.or_distant(OPEN_TIME_MAX)).await {
             Ok(again) => *node = again,
             Err(_) if has_time => continue,
             Err(error) => {
@@ -72,7 +75,10 @@ pub(super) async fn await_restart(node: &mut Node, task: Task<'_>) -> CallResult
     }
 }
 
-async fn needs_restart(node: &Node, task: Task<'_>) -> bool {
+pub(super) async fn needs_restart(node: &Node, task: Task<'_>) -> bool {
+    if task.op.provider.is_none() {
+        return false;
+    }
     let row =
         node.session.row("SELECT current_setting('archive_mode') = 'always'", &[], task.statement()).await;
     row.map_or(true, |row| row.get(0))

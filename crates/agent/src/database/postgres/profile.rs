@@ -2,7 +2,7 @@
 
 use pointsman_config::Conninfo;
 use pointsman_io::postgres::SqlFailure;
-use pointsman_promotion::{Limit, Profile};
+use pointsman_promotion::{Limit, Profile, RoleParts, Slot};
 
 use super::durability;
 use super::node::Node;
@@ -13,16 +13,52 @@ pub(super) async fn read(node: &Node, task: Task<'_>) -> Result<Profile, SqlFail
     const STANDBY: &str = "
         SELECT coalesce((SELECT setting FROM pg_settings WHERE name = 'primary_conninfo'), ''),
                current_setting('cluster_name'), current_setting('recovery_min_apply_delay') <> '0'";
-    let row = node.session.row(STANDBY, &[], task.statement()).await?;
+    // The queries share one round trip.
+    let (row, limits, role) = tokio::try_join!(
+        node.session.row(STANDBY, &[], task.statement()),
+        limits(node, task),
+        role(node, task)
+    )?;
     let has_several_hosts =
         |conninfo: &Conninfo| conninfo.clone().take("host").is_some_and(|hosts| hosts.contains(','));
     let conninfo = Conninfo::parse(row.get(0)).filter(|it| node.facts.in_recovery && has_several_hosts(it));
     Ok(Profile {
-        limits: limits(node, task).await?,
+        limits,
+        role,
         is_last_choice: row.get(2),
         synchronous: if !task.op.is_managed() { durability::synchronous(node, task).await? } else { None },
         reconnects_as: conninfo.map(|conninfo| standby_name(conninfo, row.get(1))),
         ..Profile::default()
+    })
+}
+
+async fn role(node: &Node, task: Task<'_>) -> Result<RoleParts, SqlFailure> {
+    // Failover slots and their columns exist from version 17 on.
+    const SLOTS: &str = "
+        SELECT slot_name::text, slot_type = 'logical', active, coalesce(more ->> 'failover' = 'true', false),
+               coalesce(more ->> 'synced' = 'true', false)
+        FROM pg_replication_slots AS slot, to_jsonb(slot) AS more
+        WHERE NOT temporary AND restart_lsn IS NOT NULL AND more ->> 'invalidation_reason' IS NULL ORDER BY 1";
+    const SETTINGS: &str = "
+        SELECT current_setting('primary_slot_name'), coalesce(current_setting('synchronized_standby_slots', true), ''),
+               current_setting('archive_mode') <> 'off', current_setting('wal_level') = 'logical'";
+    let (session, until) = (&node.session, task.statement());
+    let (slots, settings) =
+        tokio::try_join!(session.query(SLOTS, &[], until), session.row(SETTINGS, &[], until))?;
+    let slots = slots.iter().map(|row| Slot {
+        name: row.get(0),
+        is_logical: row.get(1),
+        is_active: row.get(2),
+        fails_over: row.get(3),
+        is_synced: row.get(4),
+    });
+    let awaited = settings.get::<_, &str>(1).split([',', ' ', '"']).filter(|name| !name.is_empty());
+    Ok(RoleParts {
+        slots: slots.collect(),
+        own_slot: settings.get(0),
+        awaited_slots: awaited.map(str::to_owned).collect(),
+        archives: settings.get(2),
+        is_logical: settings.get(3),
     })
 }
 

@@ -93,6 +93,7 @@ async fn writing(
 
 async fn clients(node: &Node, task: Task<'_>, fenced: &[String]) -> Result<Vec<Client>, SqlFailure> {
     // Without pg_monitor the type of a session is not visible. A manager's sessions commit nothing of applications.
+    // A standby's slot sync worker has the standby's name if that is set, so its queries identify it.
     const CLIENTS: &str = "
         SELECT pid, rolname::text, datname::text, rolsuper OR rolreplication
           FROM pg_stat_activity JOIN pg_roles ON pg_roles.oid = usesysid
@@ -100,7 +101,10 @@ async fn clients(node: &Node, task: Task<'_>, fenced: &[String]) -> Result<Vec<C
            AND pid NOT IN (SELECT pid FROM pg_stat_replication) AND NOT rolname = ANY ($1::text[])
            AND NOT (rolname = session_user AND application_name LIKE 'pointsman%')
            AND NOT (rolreplication AND application_name = 'pointsman rejoin')
-           AND NOT ($2 AND application_name ~ '^(Patroni|cnpg[-_])')
+           AND NOT (usesysid IN (SELECT usesysid FROM pg_stat_replication)
+                   AND (application_name LIKE '%slotsync worker'
+                        OR coalesce(query, '') ~ '^SELECT .* FROM pg_catalog.pg_replication_slots WHERE (failover|slot_type=)'))
+          AND NOT ($2 AND application_name ~ '^(Patroni|cnpg[-_])')
          ORDER BY pid";
     let rows = node.session.query(CLIENTS, &[&fenced, &task.op.is_managed()], task.statement()).await?;
     let client = |row: &tokio_postgres::Row| Client {

@@ -16,6 +16,7 @@ impl Oversight {
         if let Some(op) = call.op.database().filter(|_| outcome.promoted().is_some()) {
             self.called.insert(op.cluster.clone());
         }
+        self.note_rebuilt(call, outcome);
         let Outcome::Applied { detail, outputs, .. } = outcome else { return };
         match call.op.inner() {
             Op::Database(op) if op.owed.as_ref().is_none_or(|owed| owed.restores.is_none()) => {

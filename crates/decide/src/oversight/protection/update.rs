@@ -13,9 +13,9 @@ impl Oversight {
     }
 
     /// Judges the newest round of a database.
-    pub(crate) fn update_protection(&mut self, positions: &mut Positions, cluster: &str, now: Now) {
+    pub(crate) fn update_protection(&mut self, positions: &Positions, cluster: &str, now: Now) {
         let Some(database) = self.databases.get(cluster) else { return };
-        let finding = database.replication().protection(positions.of(cluster), database.has_hidden_writer());
+        let finding = database.replication().protection(positions, database.has_hidden_writer());
         if let Some(finding) = finding {
             self.protection.update(cluster, finding, now);
         }

@@ -28,10 +28,28 @@ impl World {
         }
         let seconds = self.cluster.now;
         let now = Now { mono: Mono(Duration::from_secs(seconds)), wall: wall(seconds) };
-        self.daemon.memory.log = WriterLog::hear(self.daemon.memory.log.take(), &self.cluster.round(), now);
+        let (round, memory) = (self.cluster.round(), &mut self.daemon.memory);
+        memory.log = WriterLog::hear(memory.log.take(), &round, now);
+        if !self.daemon.op.redis {
+            memory.rewinds.hear(&self.daemon.op.addresses(), &round, now.wall);
+        }
+        let is_urgent = memory.rewinds.branches() != self.daemon.stored.rewinds.branches();
         self.witness();
-        if seconds.is_multiple_of(STORED_EVERY) || self.daemon.stored.log.is_none() {
+        if is_urgent || seconds.is_multiple_of(STORED_EVERY) || self.daemon.stored.log.is_none() {
             self.daemon.stored = self.daemon.memory.clone();
+        }
+    }
+
+    /// An operator checks the servers that an alert calls diverged, and confirms those that have the writer's data.
+    pub fn confirm_standbys(&mut self, writer: usize) {
+        let (cluster, servers) = (&self.cluster, self.daemon.op.addresses());
+        for at in cluster.all().filter(|at| cluster.has_prefix_of(*at, writer)) {
+            let rewinds = &mut self.daemon.memory.rewinds;
+            if rewinds.branches().differ(&servers[at], &servers[writer]) {
+                rewinds.settle(&servers, &servers[at], &servers[writer], wall(cluster.now));
+                self.daemon.stored = self.daemon.memory.clone();
+                *self.reached.entry("a standby is confirmed").or_default() += 1;
+            }
         }
     }
 
@@ -166,7 +184,7 @@ impl World {
             }
             let may_call = self.daemon.is_running && (!is_undone || self.assess().may_restore);
             if may_call && (self.cluster.answers(obligation.server) || self.cluster.has_operator()) {
-                let op = DatabaseOp { promoted, ..obligation.op.clone() };
+                let op = DatabaseOp { promoted, context: self.daemon.context(), ..obligation.op.clone() };
                 let end = self.call(op, obligation.act, obligation.key.clone(), Vec::new());
                 obligation.act = next_act(obligation.act, &end);
                 if matches!(end, End::Applied { .. }) {

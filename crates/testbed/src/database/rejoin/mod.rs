@@ -73,8 +73,10 @@ impl World {
             && !self.cluster.regions[server.region].is_hidden;
         let promoted = self.daemon.promotion.map(|(_, token)| token);
         let region = format!("r{}", server.region);
-        let (op, token) =
-            (DatabaseOp { promoted, region, ..self.daemon.op.clone() }, self.daemon.next_token());
+        let (op, token) = (
+            DatabaseOp { promoted, region, context: self.daemon.context(), ..self.daemon.op.clone() },
+            self.daemon.next_token(),
+        );
         let Some(rejoin) = self.rejoins.get_mut(&at).filter(|it| can_call && it.run.is_none()) else {
             return;
         };

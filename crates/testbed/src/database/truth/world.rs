@@ -23,7 +23,6 @@ impl Glimpse {
             has_visible_writer: server.privileged == Some(Privileged::Visible),
             is_filtered: server.is_filtered,
             is_primary: server.is_primary(),
-            is_cut_off: server.connection.is_some_and(|it| it.heard_at < world.cluster.now),
             reachable_at: world.truth.reachable_at[at],
             heard_at: world.truth.heard_at[at],
         }
@@ -76,21 +75,22 @@ impl World {
             witnessed.is_open[at] = writers.contains(&at);
             witnessed.answered_at[at] = cluster.now;
         }
-        if let Some(writer) = witnessed.writer.filter(|at| writers == [*at] && cluster.answers(*at)) {
-            let own = &cluster.servers[writer];
-            let (before, now) = (witnessed.progress, (own.timeline(), own.position()));
-            witnessed.is_rewound = before.0 == now.0 && (witnessed.is_rewound || now.1 < before.1);
-            witnessed.progress = now;
-        }
-        if let [only] = writers.iter().filter(|at| cluster.answers(**at)).collect::<Vec<_>>()[..] {
-            let follows = |at: usize| {
-                cluster.answers(at)
-                    && (cluster.servers[at].is_primary() || cluster.servers[at].connection.is_some())
-            };
-            // A limit of the probes: they watch one log, and forget a rewind when they change to a later timeline.
-            let timeline = cluster.servers[*only].timeline();
-            let is_later = std::mem::replace(&mut witnessed.watched, timeline) < timeline;
-            witnessed.is_rewound &= !is_later && !cluster.all().all(follows);
+        for at in cluster.all().filter(|at| cluster.answers(*at)) {
+            let server = &cluster.servers[at];
+            let entries = || server.log.entries().iter().map(|entry| entry.id);
+            let resumed_at = cluster.resumed_at(at).unwrap_or(server.position());
+            if let Some((timeline, position, had)) = witnessed.primaries[at].take()
+                && server.is_primary()
+                && (server.timeline(), resumed_at) < (timeline, position)
+            {
+                let kept = had.iter().zip(entries()).take_while(|(had, has)| *had == has).count();
+                witnessed.dropped.extend(&had[kept..]);
+            }
+            if server.is_primary() {
+                witnessed.newest[at] = entries().fold(witnessed.newest[at], u32::max);
+            }
+            witnessed.primaries[at] =
+                server.is_primary().then(|| (server.timeline(), server.position(), entries().collect()));
         }
         for at in writers.iter().copied().filter(|at| cluster.answers(*at)) {
             let commits = cluster.servers[at].commits();

@@ -176,6 +176,7 @@ pub(crate) fn plan(
         sighted_writers: Vec::new(),
         lost_writer: None,
         writer_health: None,
+        context: Box::default(),
         rejoins: Vec::new(),
         poolers: Vec::new(),
         may_commit_alone: false,

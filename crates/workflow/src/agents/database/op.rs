@@ -1,9 +1,10 @@
 //! The operation that gives the writer role to a region, or takes it away.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use pointsman_base::{SecretRef, Token};
-use pointsman_cluster::WriterLog;
+use pointsman_cluster::{Branches, SemiSync, WriterLog};
 use pointsman_config::{
     DatabaseProvider, DatabaseTarget, HostPort, LagUnit, MaximumLag, MysqlUser, PatroniRest, RedisSentinels,
     UnreachableWriter,
@@ -65,6 +66,9 @@ pub struct DatabaseOp {
     /// The writer's last known log position when this was admitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writer_log: Option<Box<WriterLog>>,
+    /// What else the daemon knows of the database. It sets this for each call.
+    #[serde(default, skip_serializing_if = "DatabaseContext::is_empty")]
+    pub context: Box<DatabaseContext>,
     /// The servers that have refused or ignored every check for longer than a restart may take. The daemon sets this for each
     /// call; no plan or obligation has it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -92,6 +96,26 @@ pub struct DatabaseOp {
     /// Set if this is an obligation, not a stage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owed: Option<Box<OwedFence>>,
+}
+
+/// What an agent cannot read from the servers.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DatabaseContext {
+    /// The servers whose logs cannot be compared, because one of them went backwards.
+    pub branches: Branches,
+    /// MySQL: the semi-synchronous replication that the writer is meant to have.
+    pub semi_sync: Option<SemiSync>,
+    /// The `timeout` of the cluster's checks, which suffices for a login at its most distant server.
+    pub timeout: Duration,
+    /// The regions to which an operator could not run the workflow instead.
+    pub closed_regions: Vec<String>,
+}
+
+impl DatabaseContext {
+    fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// The obligation to fence servers that a promotion has replaced.
@@ -164,6 +188,7 @@ impl DatabaseOp {
     pub fn planned(&self) -> Self {
         Self {
             writer_log: None,
+            context: Box::default(),
             refusing: Vec::new(),
             sighted_writers: Vec::new(),
             lost_writer: None,
@@ -172,6 +197,18 @@ impl DatabaseOp {
             poolers: Vec::new(),
             ..self.clone()
         }
+    }
+
+    /// The configured addresses of the servers.
+    pub fn addresses(&self) -> Vec<String> {
+        self.nodes.iter().map(|node| node.target.address.to_string()).collect()
+    }
+
+    /// Whether a recorded rewind separates the servers at these positions.
+    pub fn have_diverged(&self, one: usize, other: usize) -> bool {
+        let (branches, address) =
+            (&self.context.branches, |at: usize| self.nodes[at].target.address.to_string());
+        !branches.is_empty() && branches.differ(&address(one), &address(other))
     }
 
     /// Whether Patroni or a provider runs the servers. Either replaces a primary within its region, which begins a

@@ -11,6 +11,7 @@ use pointsman_promotion::rejoin::{Course, Next, Replacement, STALLED_AFTER, STAR
 use pointsman_workflow::{Outcome, Retry};
 
 use super::super::node::Node;
+use super::super::role;
 use super::installation::{self, Directory, Host, Variables};
 use super::source;
 use crate::database::driver::ended_by;
@@ -70,12 +71,15 @@ impl<'a> Attempt<'a> {
 
     /// How the server replicates.
     async fn replication(&mut self, writer: ServerId) -> CallResult<Replication> {
+        let has_diverged = self.task.op.have_diverged(self.id, writer)
+            && self.directory().rebuilt_by(self.terms.execution()).is_none();
         let (task, node) = (self.task, self.survey.session(self.id)?);
         self.trial = match self.trial.filter(|(tried, _)| *tried == writer) {
             Some((_, Trial::Running)) => Some((writer, source::trial(node, task).await?)),
             other => other,
         };
         let trial = match self.trial {
+            _ if has_diverged => Trial::Diverged,
             Some((_, trial)) => trial,
             None => source::earlier_trial(node, task, &task.op.nodes[writer]).await?,
         };
@@ -250,6 +254,9 @@ impl Procedure for Attempt<'_> {
         source::forget(self.host);
         let mut summary = Summary::new(&self.name(self.id), method, &self.name(writer));
         summary.kept(self.directory(), execution, self.survey.snapshot().state(writer))?;
+        if let Some(remark) = role::assume(self.survey.session(writer)?, self.task, true).await {
+            summary.say(remark);
+        }
         Ok(summary.outcome())
     }
 }

@@ -92,10 +92,25 @@ fn locked_by(locks: &str, pid: i32) -> Vec<u64> {
 
 /// The MyISAM, Aria, CSV and Archive tables of applications in a data directory, in order.
 pub(super) fn non_transactional_tables(data: &Path) -> Vec<String> {
+    tables(data, |_, extension| ["MYD", "MAD", "CSV", "ARZ"].contains(&extension))
+}
+
+/// MariaDB's MEMORY tables. `information_schema` shows only tables that the user may access, so the definitions are read.
+pub(super) fn memory_tables(data: &Path) -> Vec<String> {
+    /// The engine's number in the header of a definition (`DB_TYPE_HEAP`).
+    const HEAP: u8 = 6;
+    tables(data, |file, extension| {
+        extension == "frm"
+            && matches!(read_start(file, 4).ok().flatten().as_deref(), Some([0xfe, 1, _, HEAP]))
+    })
+}
+
+/// The applications' tables that have a file which is wanted, by its path and its extension.
+fn tables(data: &Path, is_wanted: impl Fn(&Path, &str) -> bool) -> Vec<String> {
     let entries = |path: &Path| fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
     let databases = entries(data).filter(|path| !["mysql", "sys"].iter().any(|own| path.ends_with(own)));
     let tables = databases.flat_map(|database| entries(&database)).filter_map(|file| {
-        ["MYD", "MAD", "CSV", "ARZ"].contains(&file.extension()?.to_str()?).then_some(())?;
+        is_wanted(&file, file.extension()?.to_str()?).then_some(())?;
         Some(format!("{}.{}", file.parent()?.file_name()?.display(), file.file_stem()?.display()))
     });
     let mut tables: Vec<String> = tables.collect();

@@ -53,6 +53,15 @@ pub(crate) async fn ready(agents: &Agents, op: &RejoinOp, deadline: Deadline) ->
         return found;
     }
     found = host::findings(Directory::of(&host), attempt.name(id)).await;
+    let tables =
+        Directory::of(&host).blocking(|own| installation::memory_tables(own.data)).await.unwrap_or_default();
+    if let Some(first) = tables.first() {
+        found.push(Finding::stops(format!(
+            "replication stops when a restarted or rejoined replica opens a MEMORY table, because it logs a transaction \
+             that empties it: {}. For each, on the writer: ALTER TABLE {first} ENGINE = InnoDB;",
+            pointsman_base::listed(&tables)
+        )));
+    }
     if attempt.survey.snapshot().state(id).is_none() {
         return found;
     }

@@ -170,7 +170,8 @@ impl Attempt<'_> {
             inventory.extend(tables.filter(|tables| !tables.is_empty()).map(Unique::NonTransactionalTables));
             directory
                 .install(&new, self.terms.execution(), &Note { inventory, ..Note::default() })
-                .map_err(failed)
+                .map_err(failed)?;
+            directory.note_rebuilt(self.terms.execution(), self.task.op, (self.id, writer)).map_err(failed)
         };
         match exchanged.await {
             Ok(()) => self.start().await,

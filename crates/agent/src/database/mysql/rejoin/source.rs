@@ -14,6 +14,7 @@ use super::super::changes::stop_replicating;
 use super::super::fence::seal;
 use super::super::follow::change_source;
 use super::super::node::Node;
+use super::super::role;
 use super::installation::Host;
 use crate::database::host::directory::{at, read_start, write};
 use crate::database::host::failed;
@@ -106,6 +107,7 @@ pub(super) async fn repoint(
     // A server that has a source keeps the options that the statement does not name.
     let options = if node.state.source.is_some() { Vec::new() } else { kept(host).map_err(failed)? };
     seal(node, task).await?;
+    role::give_up(node, task).await;
     detach(node, task).await?;
     let position = last_of_domains(&node.current(task).await?.executed).map(|last| {
         let gtids: Vec<_> =

@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use pointsman_base::Mono;
 use pointsman_promotion::rejoin::wal::{self, Facts, Step};
 use pointsman_promotion::rejoin::{self, Comparison, Course, Installation, Method, Replacement, Turn};
-use pointsman_promotion::{Note, ServerId, Timelines, Unique, cannot_follow, log_is_intact};
+use pointsman_promotion::{
+    Note, ServerId, Timelines, Unique, cannot_follow, log_is_intact, superseded_slots,
+};
 use pointsman_workflow::{Outcome, Retry};
 
 use super::directory::Directory;
@@ -101,6 +103,7 @@ impl<'a> Attempt<'a> {
 
     async fn compare(&mut self, done: &[Step]) -> CallResult<Turn<Step>> {
         let (task, servers, settings) = (self.task, (self.id, self.writer), self.settings().await?);
+        settings.can_follow(&self.name()).map_err(|why| not_applied(why, Retry::Backoff))?;
         let (data, node) = (&self.host.data, self.survey.session(self.id)?);
         let awaited = facts::awaited_record(data, node, settings.segment_size).map_err(failed)?;
         log_is_intact(self.survey.snapshot(), &self.terms.request(), servers, awaited).map_err(ended_by)?;
@@ -165,7 +168,8 @@ impl<'a> Attempt<'a> {
             }
         }
         let timelines = self.timelines().await?;
-        self.connection = Some((Connection::to(self.source()).await.map_err(failed)?, timelines));
+        let settings = self.settings().await?;
+        self.connection = Some((Connection::to(self.source(), &settings).await.map_err(failed)?, timelines));
         Ok(None)
     }
 
@@ -213,7 +217,25 @@ impl<'a> Attempt<'a> {
         let inventory = [plan.inventory(), self.inventory.clone()].concat();
         let compared_with = self.survey.snapshot().state(self.writer).and_then(|state| state.promotion());
         let note = Note { inventory, compared_with, ..Note::default() };
-        self.directory().install(new, self.terms.execution(), &note).map_err(failed)
+        self.directory().install(new, self.terms.execution(), &note).map_err(failed)?;
+        self.directory()
+            .note_rebuilt(self.terms.execution(), self.task.op, (self.id, self.writer))
+            .map_err(failed)
+    }
+
+    /// Covers all standbys, because the consumer of a slot may rejoin later than the server that has it.
+    async fn drop_superseded_slots(&mut self, summary: &mut host::Summary) {
+        self.survey.read_profiles().await;
+        for (id, slot) in superseded_slots(self.survey.snapshot(), self.writer) {
+            let (server, name) = (
+                Source { address: &self.task.op.nodes[id].target.address, ..self.source() },
+                self.terms.name(id),
+            );
+            summary.say(match server.drop_slot(slot).await {
+                Ok(()) => format!("the slot {slot} was dropped on {name}, because its consumer has moved"),
+                Err(error) => format!("the slot {slot} could not be dropped on {name}: {error}"),
+            });
+        }
     }
 
     async fn start(&mut self) -> CallResult<()> {
@@ -294,6 +316,7 @@ impl Procedure for Attempt<'_> {
         };
         let mut summary = host::Summary::new(&self.name(), method, &self.terms.name(self.writer));
         summary.kept(self.directory(), self.terms.execution(), self.survey.snapshot().state(self.writer))?;
+        self.drop_superseded_slots(&mut summary).await;
         if let Ok(node) = self.survey.session(self.id) {
             if facts::settings(node, self.task).await.is_ok_and(|settings| settings.is_delaying) {
                 summary.say(

@@ -15,6 +15,13 @@ pub(super) use crate::database::host::directory::{at, has_process, read_start, r
 
 const STANDBY_SIGNAL: &str = "standby.signal";
 const SETTINGS: &str = "postgresql.auto.conf";
+const RECOVERY_TARGETS: [&str; 5] = [
+    "recovery_target",
+    "recovery_target_lsn",
+    "recovery_target_name",
+    "recovery_target_time",
+    "recovery_target_xid",
+];
 
 pub(in crate::database) type Directory<'a> = directory::Directory<'a, Postgres>;
 
@@ -87,8 +94,15 @@ pub(super) fn make_standby(data: &Path, settings: &[(&str, &str)]) -> io::Result
     forbid_primary(data)
 }
 
-/// Makes a data directory start as a standby, and leaves its settings as they are.
+/// Makes a data directory start as a standby, and leaves its source as it is.
+///
+/// A point-in-time restore leaves its recovery target behind. A primary ignores it, but a standby would promote itself
+/// there, and archive a timeline that every later restore follows. The target is removed instead of emptied, because an
+/// empty value would override that of a later restore. For a target in another file, the server pauses.
 pub(super) fn forbid_primary(data: &Path) -> io::Result<()> {
+    edit(data, |old| {
+        with_settings(&without(old, &RECOVERY_TARGETS), &[("recovery_target_action", "pause")])
+    })?;
     write(&data.join(STANDBY_SIGNAL), "")
 }
 
@@ -102,22 +116,30 @@ pub(super) fn make_primary(data: &Path, settings: &[(&str, &str)]) -> io::Result
 }
 
 pub(super) fn configure(data: &Path, settings: &[(&str, &str)]) -> io::Result<()> {
+    edit(data, |old| with_settings(old, settings))
+}
+
+fn edit(data: &Path, change: impl FnOnce(&str) -> String) -> io::Result<()> {
     let path = data.join(SETTINGS);
     let old = match fs::read_to_string(&path) {
         Err(why) if why.kind() == io::ErrorKind::NotFound => String::new(),
         read => at(&path, read)?,
     };
-    write(&path, &with_settings(&old, settings))
+    write(&path, &change(&old))
+}
+
+fn without(old: &str, names: &[&str]) -> String {
+    let is_kept = |line: &&str| {
+        let name = line.trim_start().split(['=', ' ', '\t']).next().unwrap_or_default();
+        !names.iter().any(|removed| removed.eq_ignore_ascii_case(name))
+    };
+    old.lines().filter(is_kept).map(|line| format!("{line}\n")).collect()
 }
 
 fn with_settings(old: &str, settings: &[(&str, &str)]) -> String {
-    let is_kept = |line: &&str| {
-        let name = line.trim_start().split(['=', ' ', '\t']).next().unwrap_or_default();
-        !settings.iter().any(|(replaced, _)| replaced.eq_ignore_ascii_case(name))
-    };
     let quoted = |value: &str| value.replace('\\', "\\\\").replace('\'', "''").replace('\n', "\\n");
     let new = settings.iter().map(|(name, value)| format!("{name} = '{}'\n", quoted(value)));
-    old.lines().filter(is_kept).map(|line| format!("{line}\n")).chain(new).collect()
+    without(old, &Vec::from_iter(settings.iter().map(|(name, _)| *name))) + &String::from_iter(new)
 }
 
 #[cfg(test)]

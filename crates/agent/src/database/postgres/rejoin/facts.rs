@@ -25,9 +25,22 @@ pub(super) struct Settings {
     /// Its replay waits for `recovery_min_apply_delay`.
     pub is_delaying: bool,
     pub cluster_name: String,
+    /// It synchronises the writer's failover slots while it is a standby.
+    pub syncs_slots: bool,
+    /// A recovery target that is not in `postgresql.auto.conf`, with its place.
+    recovery_target: Option<String>,
 }
 
 impl Settings {
+    /// Makes sure that the server would replay all of the log as a standby.
+    pub fn can_follow(&self, name: &str) -> Result<(), String> {
+        self.recovery_target.as_ref().map_or(Ok(()), |target| {
+            Err(format!(
+                "as a standby, {name} stops at a recovery target: remove {target}, and restart the server"
+            ))
+        })
+    }
+
     /// Whether `primary_conninfo` names this server.
     pub fn has_source(&self, source: &HostPort) -> bool {
         Conninfo::parse(&self.primary_conninfo).is_some_and(|mut own| {
@@ -58,7 +71,11 @@ pub(super) async fn settings(node: &Node, task: Task<'_>) -> io::Result<Settings
                (SELECT setting::bigint FROM pg_settings WHERE name = 'wal_segment_size'),
                current_setting('wal_log_hints')::bool OR current_setting('data_checksums')::bool,
                EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'startup' AND wait_event = 'RecoveryApplyDelay'),
-               current_setting('cluster_name')";
+               current_setting('cluster_name'),
+               coalesce(current_setting('sync_replication_slots', true), 'off') = 'on',
+               (SELECT min(name || ' from ' || coalesce(sourcefile, source)) FROM pg_settings
+                WHERE name ~ '^recovery_target(_lsn|_name|_time|_xid)?$' AND setting <> ''
+                  AND coalesce(sourcefile, '') NOT LIKE '%postgresql.auto.conf')";
     let row = row(node, task, SETTINGS).await?;
     Ok(Settings {
         backend: row.get(0),
@@ -68,6 +85,8 @@ pub(super) async fn settings(node: &Node, task: Task<'_>) -> io::Result<Settings
         can_rewind: row.get(4),
         is_delaying: row.get(5),
         cluster_name: row.get(6),
+        syncs_slots: row.get(7),
+        recovery_target: row.get(8),
     })
 }
 

@@ -12,6 +12,7 @@ mod replace;
 pub(in crate::database) mod retire;
 mod tools;
 
+use pointsman_cluster::Branches;
 use pointsman_config::{DatabaseHost, HostProduct, PostgresHost};
 use pointsman_io::Deadline;
 use pointsman_promotion::{Counted, ServerId, Unique};
@@ -41,10 +42,14 @@ pub(crate) async fn perform(agents: &Agents, call: &Call, op: &RejoinOp, deadlin
         retire::await_start(directory, deadline).await;
         let _alone = host::begin(directory, call)?;
         directory.remove_scratch().await;
+        let mut op = op.clone();
+        if directory.rebuilt_by(&call.execution.0).is_some() {
+            op.database.context.branches = Branches::default();
+        }
         let deadline = deadline.less(RESERVE);
         let observing = inspection("rejoin", &op.database, deadline);
         let task = Task { agents, call: &observing, op: &op.database, deadline };
-        let terms = Terms::new(call, op);
+        let terms = Terms::new(call, &op);
         match &op.database.patroni {
             Some(rest) => patroni::perform(task, terms, rest, (host, id)).await,
             None => drive(Attempt::open(task, terms, host, id).await, deadline).await,
@@ -76,7 +81,10 @@ pub(crate) async fn ready(agents: &Agents, op: &RejoinOp, deadline: Deadline) ->
     }
     let own = async {
         let node = Node::connect(task, &op.database.nodes[id], deadline.left() / 2).await.ok()?;
-        if let Err(why) = is_local(host, &facts::settings(&node, task).await.ok()?) {
+        let settings = facts::settings(&node, task).await.ok()?;
+        if let Err(why) =
+            is_local(host, &settings).and_then(|()| settings.can_follow(&op.database.name_of(&node.spec)))
+        {
             return Some(Finding::stops(why));
         }
         // Patroni maintains its own slots.
@@ -164,7 +172,7 @@ async fn inspect(
         }
         None => found.push(Unique::Unknown("prepared transactions".to_owned())),
     }
-    Ok((Some(lost), found))
+    Ok((Some(lost.unless_diverged(task.op, id, Some(writer))), found))
 }
 
 fn lacks_privileges(statements: &str) -> String {

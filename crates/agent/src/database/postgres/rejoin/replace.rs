@@ -44,14 +44,25 @@ impl Connection {
     }
 
     /// The settings with which the server follows the writer. Tests them, and creates the slot that they name.
-    pub async fn to(source: Source<'_>) -> io::Result<Self> {
+    pub async fn to(source: Source<'_>, settings: &Settings) -> io::Result<Self> {
         let Self { conninfo, slot } = Self::read(Directory::of(source.host))?;
         let own = Conninfo::parse(&conninfo).filter(|_| !conninfo.is_empty());
         let origin = if own.is_some() { "the server's primary_conninfo" } else { "the agent's `login`" };
-        let login = own.unwrap_or_else(|| source.host.product.login.clone()).at(source.address);
-        source.try_replication(&login).await.map_err(|why| {
-            io::Error::other(format!("{origin} does not allow replication from {}: {why}", source.address))
-        })?;
+        let mut login = own.unwrap_or_else(|| source.host.product.login.clone()).at(source.address);
+        if let Err(why) = source.try_replication(&login).await {
+            // A writer does not use its `primary_conninfo`, so nobody notices when the password there becomes invalid.
+            login = with_credentials(login, source.host.product.login.clone());
+            source.try_replication(&login).await.map_err(|_| {
+                io::Error::other(format!(
+                    "{origin} does not allow replication from {}: {why}",
+                    source.address
+                ))
+            })?;
+            pointsman_log::warn!(%why, "the server's primary_conninfo gets the credentials of the agent's `login`");
+        }
+        if settings.syncs_slots && !login.has("dbname") {
+            login = login.with("dbname", "postgres");
+        }
         let slot = Some(slot).filter(|slot| !slot.is_empty()).or_else(|| source.host.product.slot.clone());
         if let Some(slot) = &slot {
             source.create_slot(slot).await?;
@@ -88,6 +99,17 @@ impl Connection {
         ];
         directory::make_standby(data, &settings)
     }
+}
+
+/// A connection string with the credentials of another one. Its name and its TLS mode stay.
+fn with_credentials(mut own: Conninfo, mut other: Conninfo) -> Conninfo {
+    for keyword in ["user", "password", "passfile"] {
+        own.take(keyword);
+        if let Some(value) = other.take(keyword) {
+            own = own.with(keyword, &value);
+        }
+    }
+    own
 }
 
 /// Makes the server start as a standby of no server.

@@ -145,6 +145,7 @@ async fn retire(task: Task<'_>, host: &Host, id: ServerId, order: &HostOrder) ->
         if !is_fenced || marker.spent == order.token {
             return Err(io::Error::other(format!("this attempt has not fenced {name}")));
         }
+        settings.can_follow(&name).map_err(io::Error::other)?;
         directory.check_space(aside::space(&host.data)?).await?;
         Connection::keep(directory, &settings)?;
         Ok(alone)

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use pointsman_config::{Conninfo, DatabaseHost, HostPort, PostgresHost};
 use pointsman_io::Deadline;
+use pointsman_io::postgres::literal;
 
 use crate::database::host::command::run;
 
@@ -105,6 +106,15 @@ impl Source<'_> {
     pub async fn create_slot(self, slot: &str) -> io::Result<()> {
         let arguments = ["-w", "--create-slot", "--if-not-exists", "--slot", slot];
         self.run("pg_receivewal", &arguments, "--dbname").await.map(drop)
+    }
+
+    /// Drops a slot, unless it is in use or the server has been promoted.
+    pub async fn drop_slot(self, slot: &str) -> io::Result<()> {
+        let sql = format!(
+            "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = {} AND pg_is_in_recovery()",
+            literal(slot)
+        );
+        self.ask(&sql).await.map(drop)
     }
 
     /// Tests whether a standby could replicate with this login.

@@ -57,9 +57,25 @@ pub(super) fn declaration(cluster: &Value) -> Result<Declaration, String> {
         requires_token: text(&replica["promotionToken"]).is_some_and(|it| status["lastPromotionToken"] != it),
         unchangeable: None,
         unpromotable: unpromotable.or(stopped.clone()),
-        undemotable: stopped.or_else(|| annotated("cnpg.io/reconciliationLoop", "disabled")),
+        undemotable: stopped
+            .or_else(|| annotated("cnpg.io/reconciliationLoop", "disabled"))
+            .or_else(|| failing_archive(status)),
+        restarts: match cluster["spec"]["primaryUpdateStrategy"] == "supervised" {
+            true => 0,
+            false => cluster["spec"]["instances"].as_u64().and_then(|it| it.try_into().ok()).unwrap_or(1),
+        },
         notes: notes(cluster),
     })
+}
+
+/// The operator archives the last log file before it issues a token. The server stays stopped until that succeeds.
+fn failing_archive(status: &Value) -> Option<String> {
+    let condition = items(&status["conditions"])
+        .find(|it| it["type"] == "ContinuousArchiving" && it["status"] == "False")?;
+    let why = text(&condition["message"]).unwrap_or("ContinuousArchiving is False");
+    Some(format!(
+        "its WAL archive fails ({why}), so the operator would stop it and issue no token; repair the archive"
+    ))
 }
 
 fn token(encoded: &str) -> Option<DemotionToken> {

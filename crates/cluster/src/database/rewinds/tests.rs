@@ -1,0 +1,153 @@
+use pointsman_base::GroupId;
+
+use super::*;
+
+#[derive(Clone)]
+struct Site {
+    rewinds: Rewinds,
+    servers: Vec<String>,
+    second: i64,
+}
+
+impl Site {
+    fn after(servers: &str, rounds: &[&[DatabaseFacts]]) -> Self {
+        let mut site = Self { rewinds: Rewinds::default(), servers: Vec::new(), second: 0 };
+        site.configure(servers);
+        rounds.iter().for_each(|round| site.hear(round));
+        site
+    }
+
+    fn configure(&mut self, servers: &str) {
+        self.servers = servers.chars().map(String::from).collect();
+    }
+
+    fn now(&mut self) -> Timestamp {
+        self.second += 1;
+        Timestamp::from_second(self.second).unwrap()
+    }
+
+    fn hear(&mut self, answers: &[DatabaseFacts]) {
+        let views = answers.iter().map(|facts| NodeView::Answered(Facts::Database(facts.clone())));
+        let now = self.now();
+        self.rewinds.hear(&self.servers, &Round::of(GroupId(0), views.collect()), now);
+    }
+
+    fn settle(&mut self, server: &str) {
+        let now = self.now();
+        self.rewinds.settle(&self.servers, server, &self.servers[0], now);
+    }
+
+    /// The servers that differ from the first one.
+    fn diverged(&self) -> String {
+        self.servers
+            .iter()
+            .filter(|it| self.rewinds.branches().differ(it, &self.servers[0]))
+            .cloned()
+            .collect()
+    }
+}
+
+fn writer(received: u64) -> DatabaseFacts {
+    DatabaseFacts { system: 7, timeline: 1, received, ..DatabaseFacts::default() }
+}
+
+fn restarted(resumed_at: u64, received: u64) -> DatabaseFacts {
+    DatabaseFacts { started: 1, resumed_at: Some(resumed_at), ..writer(received) }
+}
+
+fn standby(received: u64) -> DatabaseFacts {
+    DatabaseFacts { standby: true, streaming: true, ..writer(received) }
+}
+
+fn restored() -> Site {
+    Site::after(
+        "wab",
+        &[&[writer(900), standby(900), standby(900)], &[writer(500), standby(900), standby(900)]],
+    )
+}
+
+#[test]
+fn a_rewind_stays_on_record_for_each_standby_until_it_is_settled() {
+    let mut site = restored();
+    site.hear(&[writer(2000), standby(2000), standby(2000)]);
+    assert_eq!(site.diverged(), "ab");
+    site.settle("a");
+    assert_eq!(site.diverged(), "b");
+    site.settle("b");
+    assert!(site.rewinds.branches().is_empty());
+}
+
+#[test]
+fn the_end_of_recovery_shows_a_rewind_and_who_is_not_affected() {
+    let before = [writer(900), standby(900), standby(400)];
+    assert_eq!(
+        Site::after("wab", &[&before, &[restarted(500, 2000), standby(900), standby(400)]]).diverged(),
+        "a"
+    );
+}
+
+#[test]
+fn a_crash_that_loses_no_flushed_record_is_no_rewind() {
+    let unflushed = DatabaseFacts { unflushed: 400, ..writer(900) };
+    assert_eq!(
+        Site::after("wa", &[&[unflushed, standby(500)], &[restarted(500, 620), standby(620)]]).diverged(),
+        ""
+    );
+    let within_record = [writer(PAGE), standby(PAGE)];
+    assert_eq!(Site::after("wa", &[&within_record, &[restarted(8000, 8400), standby(8400)]]).diverged(), "");
+}
+
+#[test]
+fn gtids_can_be_compared_until_the_writer_reuses_them() {
+    let round = |received, fenced| {
+        [
+            DatabaseFacts { fenced, resumed_at: Some(received).filter(|_| fenced), ..writer(received) },
+            standby(20),
+            standby(10),
+        ]
+        .map(|it| DatabaseFacts { system: 0, ..it })
+    };
+    let mut site = Site::after("wab", &[&round(20, false), &round(10, true)]);
+    assert_eq!(site.diverged(), "");
+    site.hear(&round(30, false));
+    assert_eq!(site.diverged(), "a");
+}
+
+#[test]
+fn a_standby_that_is_ahead_shows_a_rewind_from_before_the_first_probe() {
+    let round = [writer(500), standby(900)];
+    assert_eq!(Site::after("wa", &[&round, &round]).diverged(), "a");
+    // The standby was merely probed later.
+    assert_eq!(Site::after("wa", &[&round, &[writer(900), standby(950)]]).diverged(), "");
+}
+
+#[test]
+fn a_changed_address_hides_no_rewind() {
+    for (servers, diverged) in [("wba", "ba"), ("wxb", "xb"), ("xab", "ab")] {
+        let mut site = restored();
+        site.configure(servers);
+        site.hear(&[writer(2000), standby(2000), standby(2000)]);
+        assert_eq!(site.diverged(), diverged);
+    }
+    let mut site = Site::after("wa", &[&[writer(900), standby(900)]]);
+    site.configure("xa");
+    site.hear(&[restarted(500, 2000), standby(2000)]);
+    assert_eq!(site.diverged(), "a");
+}
+
+#[test]
+fn a_site_that_was_away_follows_the_shared_record() {
+    let mut leader = restored();
+    let mut away = Site::after("wab", &[&[writer(900), standby(900), standby(900)]]);
+    let open = leader.rewinds.reconcile(None).cloned();
+    assert_eq!(away.rewinds.reconcile(open.as_ref()), None);
+    assert_eq!(away.diverged(), "ab");
+
+    leader.settle("a");
+    leader.settle("b");
+    // A restored store brings the old record back.
+    let settled = leader.rewinds.reconcile(open.as_ref()).cloned();
+    away.rewinds.reconcile(settled.as_ref());
+    away.hear(&[writer(600), standby(600), standby(600)]);
+    assert_eq!((leader.diverged(), away.diverged()), (String::new(), String::new()));
+}
