@@ -32,10 +32,11 @@ test-long:
 	failed=; export PROPTEST_RNG_SEED=$${PROPTEST_RNG_SEED:-$$(od -An -N2 -tu2 /dev/urandom | tr -d ' ')}; \
 	export POINTSMAN_TEST_PROFILE=release CARGO_PROFILE_RELEASE_DEBUG_ASSERTIONS=true; \
 	POINTSMAN_TEST_TIMES=$(TIMES) $(LONG) || failed=1; \
-	$(LONG) --run-ignored=only -E 'not (test(schedule::) | test(soak::) | test(known_failures::))' || failed=1; \
+	$(LONG) --run-ignored=only -E 'not (test(schedule::) | test(soak::) | test(known_failures::) | test(a_logical_subscriber))' || failed=1; \
 	POINTSMAN_TEST_MYSQL=8.4 $(LONG) --run-ignored=only database_mysql:: rejoin_mysql:: mysql_gr::a_ || failed=1; \
 	if [ -d $(POSTGRESQL_18) ]; then \
-	    PATH=$(POSTGRESQL_18):$$PATH $(LONG) -E 'binary(clusters) | binary(system)' postgres:: database:: rejoin:: || failed=1; \
+	    PATH=$(POSTGRESQL_18):$$PATH $(LONG) -E 'binary(clusters) | binary(system)' postgres:: database:: rejoin:: restored:: role:: || failed=1; \
+	    PATH=$(POSTGRESQL_18):$$PATH $(LONG) --run-ignored=only a_logical_subscriber || failed=1; \
 	else echo "ignored: needs PostgreSQL 18 (install micromamba)"; fi; \
 	test -z "$$failed"
 

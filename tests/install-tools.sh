@@ -14,6 +14,7 @@ wanted="etcd-server:etcd
 etcd-client:etcdctl
 rabbitmq-server:/usr/lib/rabbitmq/bin/rabbitmq-server
 postgresql-15:/usr/lib/postgresql/15/bin/postgres
+pgbackrest:pgbackrest
 pgbouncer:pgbouncer
 mariadb-server:mariadbd
 mariadb-client:mariadb

@@ -317,6 +317,20 @@ groups:
           summary: "Standbys of {{ $labels.cluster }} return old data: they do not follow the writer"
           description: "Run `pointsman status` for the servers."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasestandbysstranded"
+      - alert: PointsmanDatabaseStandbysDiverged
+        expr: max by (cluster) (pointsman_database_alert{kind="diverged_standbys"}) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Standbys of {{ $labels.cluster }} may have other data than the writer, and a failover needs an approval"
+          description: "Run `pointsman status` for the command that rebuilds them."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasestandbysdiverged"
+      - alert: PointsmanDatabaseSlotsIdle
+        expr: max by (cluster) (pointsman_database_alert{kind="idle_slots"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "Disks of {{ $labels.cluster }} can fill up: a standby has unused replication slots"
+          description: "Run `pointsman status` for the statements that drop them."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabaseslotsidle"
       - alert: PointsmanDatabaseWriterCrashing
         expr: max by (cluster) (pointsman_database_alert{kind="crashing_writer"}) == 1
         labels: {severity: critical}
@@ -336,7 +350,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }} commits without a synchronous standby"
-          description: "Pointsman restores synchronous replication once a standby has caught up."
+          description: "Bring a standby back, and run `pointsman status` for any further step."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasedurabilitylowered"
       - alert: PointsmanClientsMisdirected
         expr: max by (cluster) (pointsman_database_alert{kind="misdirected_clients"}) == 1

@@ -306,6 +306,33 @@ stages:
         self.cli(&["workflow", command, self.execution()["id"].as_str().unwrap()]).out
     }
 
+    /// The alert of this kind about the database, if it is raised.
+    pub fn alert(&self, kind: &str) -> Option<Value> {
+        self.daemon.get("/v1/status")["database_alerts"]
+            .as_array()?
+            .iter()
+            .find(|it| it["kind"] == kind)
+            .cloned()
+    }
+
+    /// Waits for an alert, and returns its text with its command.
+    #[track_caller]
+    pub fn until_alert(&self, kind: &str) -> String {
+        let mut alert = None;
+        until(kind, PATIENCE * 2, || {
+            alert = self.alert(kind);
+            alert.is_some()
+        });
+        ["what", "command"].map(|key| alert.as_ref().unwrap()[key].as_str().unwrap_or_default()).join(" ")
+    }
+
+    /// Gives the order in a message that begins with these words.
+    #[track_caller]
+    pub fn follow_advice(&self, message: &str, begins: &str) {
+        let words = message[message.find(begins).expect(message)..].split(' ');
+        self.order(&Vec::from_iter(words.take_while(|word| *word != "--reason")));
+    }
+
     /// The messages that the channel has received.
     pub fn messages(&self) -> Vec<String> {
         self.target(REGIONS[0]).messages()

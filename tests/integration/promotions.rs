@@ -136,7 +136,7 @@ fn reaches(run: fn(u64, bool) -> Report, expected: &[&str]) {
 /// In each of these, a writer is restored, and further faults follow.
 #[test]
 fn the_commits_of_a_diverged_standby_are_asked_about_and_counted() {
-    for seed in [1_016_755, 1_197_041, 2_100_990, 1_021_956, 1_047_902] {
+    for seed in [9083, 11_200, 37_551, 39_887, 1_016_755, 1_197_041, 2_100_990, 1_021_956, 1_047_902] {
         for report in [run(seed, true), run_with_operator(seed, true)] {
             assert_eq!(report.violation, None, "seed {seed}:\n{}", report.story.join("\n"));
         }

@@ -614,6 +614,8 @@ tests:
     interval: 1m
     input_series:
       - {series: 'pointsman_database_alert{cluster="db",kind="stranded_standbys"}', values: '0 1 0'}
+      - {series: 'pointsman_database_alert{cluster="db",kind="idle_slots"}', values: '0 1 0'}
+      - {series: 'pointsman_database_alert{cluster="db",kind="diverged_standbys"}', values: '0 1 0'}
       - {series: 'pointsman_database_alert{cluster="db",kind="lowered_durability"}', values: '0 0 1'}
     alert_rule_test:
       - eval_time: 1m
@@ -625,6 +627,24 @@ tests:
               description: "Run `pointsman status` for the servers."
               runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasestandbysstranded"
       - {eval_time: 2m, alertname: PointsmanDatabaseStandbysStranded, exp_alerts: []}
+      - eval_time: 1m
+        alertname: PointsmanDatabaseSlotsIdle
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: db}
+            exp_annotations:
+              summary: "Disks of db can fill up: a standby has unused replication slots"
+              description: "Run `pointsman status` for the statements that drop them."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabaseslotsidle"
+      - {eval_time: 2m, alertname: PointsmanDatabaseSlotsIdle, exp_alerts: []}
+      - eval_time: 1m
+        alertname: PointsmanDatabaseStandbysDiverged
+        exp_alerts:
+          - exp_labels: {severity: critical, cluster: db}
+            exp_annotations:
+              summary: "Standbys of db may have other data than the writer, and a failover needs an approval"
+              description: "Run `pointsman status` for the command that rebuilds them."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasestandbysdiverged"
+      - {eval_time: 2m, alertname: PointsmanDatabaseStandbysDiverged, exp_alerts: []}
       - {eval_time: 1m, alertname: PointsmanDatabaseDurabilityLowered, exp_alerts: []}
       - eval_time: 2m
         alertname: PointsmanDatabaseDurabilityLowered
@@ -632,7 +652,7 @@ tests:
           - exp_labels: {severity: warning, cluster: db}
             exp_annotations:
               summary: "db commits without a synchronous standby"
-              description: "Pointsman restores synchronous replication once a standby has caught up."
+              description: "Bring a standby back, and run `pointsman status` for any further step."
               runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasedurabilitylowered"
 
   - name: each problem of a database pages at once, and only while it lasts

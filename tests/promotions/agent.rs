@@ -103,7 +103,7 @@ pub fn entry(server: &Server) -> String {
 
 impl Agent {
     /// Writes the agent's files.
-    pub fn prepare(server: &Arc<Server>, log: PathBuf) -> Self {
+    pub fn prepare(server: &Arc<Server>, slot: Option<&str>, log: PathBuf) -> Self {
         let (here, kit) = (directory(server), Kit::of(server));
         fs::create_dir_all(here.join("work")).unwrap();
         let write = |name: &str, text: &str| {
@@ -116,7 +116,10 @@ impl Agent {
         ["stop", "start"].into_iter().for_each(|name| write(name, &WRAPPER.replace("COMMAND", REQUEST)));
         let commands = format!("stop: [{0}/stop]\nstart: [{0}/start]", here.display());
         let commands = if server.product.has_patroni() { "" } else { &commands };
-        write("database.yaml", &format!("cluster: db\nwork: work\n{commands}\n{}\n", kit.keys));
+        let keys = kit
+            .keys
+            .replace("login:", &slot.map_or("login:".to_owned(), |slot| format!("slot: {slot}, login:")));
+        write("database.yaml", &format!("cluster: db\nwork: work\n{commands}\n{keys}\n"));
         write("token", "secret\n");
         write("steps", "");
         make_certificate(&here, &server.host.address);

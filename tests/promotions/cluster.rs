@@ -29,6 +29,7 @@ impl Models {
         find("postgres", "postgresql-15", &[postgres::BINARIES]);
         find("mariadbd", "mariadb-server", &["/usr/sbin"]);
         find("mariadb-backup", "mariadb-backup", &[]);
+        find("pgbackrest", "pgbackrest", &[]);
         find("patroni", "patroni", &[]);
         find("openssl", "openssl", &[]);
         valkey::program();
@@ -82,7 +83,8 @@ impl<'a> Cluster<'a> {
         let url = store.as_ref().filter(|_| layout.shares_store()).map(|store| store.url(0));
         let rejoining = || servers.iter().filter(|_| layout.product.has_agents());
         let agent = |server: &Arc<Server>| {
-            Agent::prepare(server, story.log(&format!("agent-{}", REGIONS[server.region])))
+            let name = REGIONS[server.region];
+            Agent::prepare(server, layout.slots.then_some(name), story.log(&format!("agent-{name}")))
         };
         let agents: Vec<Agent> = rejoining().map(agent).collect();
         let entries: Vec<String> = rejoining().map(|server| agent::entry(server)).collect();
@@ -114,6 +116,10 @@ impl<'a> Cluster<'a> {
             (1..layout.regions).all(|region| cluster.follows(region, 0))
         });
         assert!(all_follow, "no standbys");
+        if layout.semi_sync {
+            let enable = "SET GLOBAL rpl_semi_sync_master_timeout = 900, rpl_semi_sync_master_enabled = ON";
+            cluster.servers[0].sql(&[enable]).unwrap();
+        }
         cluster.agents.iter().for_each(Agent::start);
         cluster.sites.start();
         cluster
@@ -171,7 +177,9 @@ impl<'a> Cluster<'a> {
     pub fn rebuild(&self, region: usize, writer: usize) -> Result<(), String> {
         let (server, writer) = (&self.servers[region], &self.servers[writer]);
         match self.layout.product {
-            Product::Postgres => postgres::rebuild(server, writer),
+            Product::Postgres => {
+                postgres::rebuild(server, writer, self.layout.slots.then_some(REGIONS[region]))
+            }
             Product::Mariadb => mariadb::rebuild(server, writer),
             Product::Valkey => {
                 valkey::create(server, Some(writer));

@@ -6,6 +6,7 @@ use crate::cluster::Cluster;
 use crate::judge::History;
 use crate::layout::{Product, REGIONS};
 use crate::plan::{Fault, Moment, Plan, Step, Target};
+use crate::quirks::Quirk;
 use crate::sites::{is_busy, is_open, seconds};
 use crate::story::{now, sleep, within};
 use crate::{mariadb, operator, patroni, postgres, valkey};
@@ -39,6 +40,9 @@ impl Injector<'_, '_> {
             self.inject(step, region);
         }
         self.wait_for(Moment::Idle, cause);
+        if self.plan.quirks.contains(&Quirk::ReorderedServers) {
+            self.cluster.sites.reverse_servers();
+        }
         if self.plan.approves && operator::approve(self.cluster, self.history) {
             within(EXECUTION / 2.0, || !self.cluster.sites.executions().iter().any(is_busy));
             sleep(1.0);
@@ -150,6 +154,9 @@ impl Injector<'_, '_> {
                 self.cluster.story.note(format!("{result:?}"));
             }
             Fault::Restore => {
+                if self.cluster.applications.writers().contains(&region) {
+                    self.history.events.insert("the writer is restored".to_owned());
+                }
                 server.load(&server.snapshot());
                 self.history.restored[region] = Some(now());
                 server.start();

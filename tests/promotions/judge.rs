@@ -8,6 +8,7 @@ use regex::Regex;
 use serde_json::Value;
 
 use crate::applications::Commit;
+use crate::archive::Archive;
 use crate::layout::{Layout, MAXIMUM_LAG_TIME, Product, REGIONS};
 use crate::quirks::Quirks;
 use crate::sites::{list, seconds, text};
@@ -51,6 +52,12 @@ pub enum Breach {
     Destroyed,
     /// `workflow ready` has passed, and a move without any fault has not succeeded without an operator.
     FalseReadiness,
+    /// A command that an alert advises does not work.
+    BadAdvice,
+    /// No alert is left, but the rows, the durability, VACUUM or the archive are not as before.
+    Changed,
+    /// After the repair, a crash of the writer does not lead to a failover, or needs an operator without a reason.
+    NextCrash,
 }
 
 impl fmt::Display for Flag {
@@ -75,6 +82,9 @@ pub struct History {
     pub restored: [Option<f64>; 3],
     /// The operator ended a split brain by discarding the server's data, after an alert.
     pub discarded: [bool; 3],
+    /// The test has made the server a new copy of the writer.
+    pub rebuilt: [bool; 3],
+    pub archive: Option<Archive>,
     pub quirks: Quirks,
     /// `workflow ready` has failed because of them, and they are still in place.
     pub has_obstacles: bool,
@@ -287,6 +297,8 @@ mod tests {
         reader: ReaderStage::Absent,
         waives_approval: false,
         sentinels: false,
+        slots: false,
+        semi_sync: false,
     };
 
     fn commit(region: usize, sent: f64) -> Commit {

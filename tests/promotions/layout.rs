@@ -61,6 +61,10 @@ pub struct Layout {
     pub waives_approval: bool,
     /// Each region has a Sentinel for its Valkey server.
     pub sentinels: bool,
+    /// PostgreSQL's standbys use slots, with `hot_standby_feedback`.
+    pub slots: bool,
+    /// MariaDB's first writer has semi-synchronous replication.
+    pub semi_sync: bool,
 }
 
 impl Layout {
@@ -88,6 +92,8 @@ impl Layout {
             reader,
             waives_approval: random.bool(),
             sentinels: seed % 12 == 11,
+            slots: matches!(seed % 12, 1 | 6),
+            semi_sync: matches!(seed % 12, 2 | 7),
         }
     }
 
@@ -124,6 +130,8 @@ impl Layout {
             format!("sites: {}", self.sites),
             format!("guards: {}", self.guards),
             format!("sentinels: {}", self.sentinels),
+            format!("slots: {}", self.slots),
+            format!("semi-synchronous: {}", self.semi_sync),
             format!("unattended: {}", self.unattended),
             format!("reader: {:?}", self.reader),
             format!("rejoins by trigger: {}", self.triggers_rejoins()),

@@ -15,8 +15,10 @@
 #[path = "../common/mod.rs"]
 mod common;
 
+mod afterwards;
 mod agent;
 mod applications;
+mod archive;
 mod cluster;
 mod faults;
 mod guard;
@@ -138,7 +140,15 @@ impl Run {
             }
             let (began, plan) = (now(), plan::Plan::of(seed, number, layout));
             story.note(format!("==== round {number}: {plan}"));
-            let result = round::play(&mut cluster, &plan, number == 1);
+            let result = round::play(&mut cluster, &plan, number == 1).and_then(|mut events| {
+                // The two rounds of `make test` have no time for it.
+                if self.rounds_per_cluster > 1 {
+                    story.note("==== the next crash");
+                    round::crash(&mut cluster, &plan)?;
+                    events.push("afterwards: the next crash is handled".to_owned());
+                }
+                Ok(events)
+            });
             let events = result.as_ref().map_or_else(|_| vec!["flagged".to_owned()], Clone::clone);
             eprintln!("seed {seed} round {number} ({layout}), {:.0} s: {plan} => {events:?}", now() - began);
             let mut totals = self.totals.lock().unwrap();

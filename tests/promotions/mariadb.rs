@@ -20,7 +20,8 @@ const STORAGE: [&str; 6] = [
 ];
 
 /// The settings that docs/reference/databases.md asks for, and a short timeout for an unresponsive writer.
-const REPLICATION: [&str; 5] = [
+const REPLICATION: [&str; 6] = [
+    "--rpl-semi-sync-slave-enabled=ON",
     "--log-bin=binlog",
     "--relay-log=relay",
     "--log-slave-updates=ON",
@@ -35,6 +36,7 @@ GRANT ALL ON *.* TO root@'%';
 GRANT REPLICATION SLAVE ON *.* TO repl@'%';
 GRANT CREATE, SELECT, INSERT, UPDATE ON pointsman.* TO pointsman@'%';
 GRANT READ_ONLY ADMIN, CONNECTION ADMIN, REPLICATION SLAVE ADMIN, REPLICA MONITOR, RELOAD, PROCESS ON *.* TO pointsman@'%';
+GRANT REPLICATION MASTER ADMIN ON *.* TO pointsman@'%';
 CREATE DATABASE shop;
 CREATE TABLE shop.orders (id BIGINT PRIMARY KEY);
 GRANT ALL ON shop.* TO app@'%';

@@ -295,6 +295,7 @@ pub fn repair_standbys(
         }
         let result = cluster.rebuild(region, writer);
         history.restored[region] = Some(now());
+        history.rebuilt[region] = true;
         history.events.insert("rebuilt by the test".to_owned());
         cluster.story.note(format!("{} is rebuilt: {result:?}", REGIONS[region]));
     }

@@ -106,11 +106,20 @@ impl Plan {
             _ => true,
         });
         let (approves, backwards) = (random.u8(..4) > 0, random.bool());
-        let quirks = Quirk::choose(&mut random, layout);
+        let mut quirks = Quirk::choose(&mut random, layout);
         // Only a round without faults can show that `workflow ready` was right.
         if random.u8(..if quirks.is_empty() { 8 } else { 3 }) == 0 {
             steps =
                 vec![Step { moment: Moment::Now, delay: 0.0, fault: Fault::Move, target: Target::Current }];
+        }
+        quirks.extend(Quirk::choose_past(&mut random, layout, &quirks));
+        // The writer is restored, and works for a while before the other faults.
+        if random.u8(..6) == 0 && matches!(layout.product, Product::Postgres | Product::Mariadb) {
+            steps[0].delay += 8.0;
+            steps.insert(
+                0,
+                Step { moment: Moment::Now, delay: 3.0, fault: Fault::Restore, target: Target::Current },
+            );
         }
         Self { quirks, steps, approves, backwards, kills: random }
     }

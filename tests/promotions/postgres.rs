@@ -15,8 +15,10 @@ pub const PREPARED_MAX: usize = 60;
 pub const ARCHIVE_FAILS: &str = "archive-fails";
 
 /// Small, idle when nobody writes, and quick to notice a lost connection.
-pub const SETTINGS: [(&str, &str); 15] = [
+pub const SETTINGS: [(&str, &str); 17] = [
     ("fsync", "off"),
+    ("hot_standby_feedback", "on"),
+    ("wal_receiver_status_interval", "1s"),
     ("jit", "off"),
     ("autovacuum", "off"),
     ("max_connections", "40"),
@@ -34,7 +36,9 @@ pub const SETTINGS: [(&str, &str); 15] = [
 ];
 
 /// The application's table, and the privileges that docs/reference/databases.md asks for.
-const SCHEMA: [&str; 14] = [
+const SCHEMA: [&str; 16] = [
+    "CREATE ROLE rotated LOGIN REPLICATION PASSWORD 'new'",
+    "CREATE TABLE churn (id int)",
     "CREATE ROLE repl LOGIN REPLICATION",
     "CREATE ROLE app LOGIN",
     "CREATE SCHEMA shop AUTHORIZATION app CREATE TABLE orders (id bigint PRIMARY KEY)",
@@ -63,7 +67,9 @@ pub fn command_line(server: &Server) -> Vec<String> {
     let mut description = as_postgres(&format!("{BINARIES}/postgres"));
     description.extend([format!("-D{}", server.data().display()), format!("-h{}", server.host.address)]);
     description.extend(SETTINGS.map(|(name, value)| format!("--{name}={value}")));
-    let archive = format!("--archive_command=test ! -e ../{ARCHIVE_FAILS} && : > ../archived-%f");
+    description.push(format!("--unix_socket_directories={}", server.directory().display()));
+    let push = crate::archive::push_command(server);
+    let archive = format!("--archive_command=test ! -e ../{ARCHIVE_FAILS} && {push} && : > ../archived-%f");
     description.extend(["--archive_mode=on".to_owned(), archive]);
     description
 }
@@ -106,7 +112,8 @@ fn run_tool(server: &Server, tool: &str, arguments: &[&str]) -> Result<(), Strin
 /// Creates the data directory that every cluster starts from.
 pub fn create_model(server: &Server) {
     run_tool(server, "initdb", &["--username=postgres", "--auth=trust", "--wal-segsize=1"]).unwrap();
-    let access = "host all all samenet trust\nhost replication all samenet trust\n";
+    let access = "local all all trust\nhost all all samenet trust\nhost replication rotated samenet scram-sha-256\n\
+                  host replication all samenet trust\n";
     std::fs::write(server.data().join("pg_hba.conf"), access).unwrap();
     let path = server.data().join("postgresql.conf");
     let includes = "include_if_exists '../role.conf'\ninclude_if_exists '../limit.conf'\n";
@@ -118,16 +125,26 @@ pub fn create_model(server: &Server) {
 }
 
 /// Makes the server a standby, with a new copy of the writer's data.
-pub fn rebuild(server: &Server, writer: &Server) -> Result<(), String> {
+pub fn rebuild(server: &Server, writer: &Server, slot: Option<&str>) -> Result<(), String> {
     server.erase();
     let source = format!("--dbname=host={} user=repl connect_timeout=2", writer.host.address);
-    run_tool(
-        server,
-        "pg_basebackup",
-        &["--checkpoint=fast", "--write-recovery-conf", "--no-manifest", &source],
-    )?;
+    let mut arguments = vec!["--checkpoint=fast", "--write-recovery-conf", "--no-manifest", &source];
+    if let Some(slot) = slot {
+        // The slot may exist.
+        let _ = writer.sql(&[&format!("SELECT pg_create_physical_replication_slot('{slot}', true)")]);
+        arguments.extend(["--slot", slot]);
+    }
+    run_tool(server, "pg_basebackup", &arguments)?;
+    remove_recovery_target(server);
     server.start();
     Ok(())
+}
+
+fn remove_recovery_target(server: &Server) {
+    let path = server.data().join("postgresql.auto.conf");
+    let old = std::fs::read_to_string(&path).unwrap();
+    let kept = old.split_inclusive('\n').filter(|line| !line.starts_with("recovery_target_time "));
+    std::fs::write(path, String::from_iter(kept)).unwrap();
 }
 
 pub fn promote(server: &Server) -> Result<(), String> {

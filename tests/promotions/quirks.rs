@@ -17,6 +17,14 @@ use crate::{mariadb, postgres};
 /// They are applied in this order, because the creation of a slot waits for prepared transactions.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Quirk {
+    /// All servers archive with pgBackRest.
+    Archive,
+    /// What `pgbackrest restore --type=time --target-action=promote` leaves behind.
+    RecoveryTarget,
+    /// Its unused `primary_conninfo` has a password that was changed since.
+    RotatedPassword,
+    /// The list of servers is reordered while the faults last.
+    ReorderedServers,
     LogicalSlot,
     UnloggedRow,
     FailingArchive,
@@ -68,6 +76,20 @@ impl Quirk {
         quirks
     }
 
+    /// The traces of a database's past, for a round that has these other quirks.
+    pub fn choose_past(random: &mut Rng, layout: Layout, others: &[Self]) -> Vec<Self> {
+        use Quirk::*;
+        let fits = |quirk: &Self| match quirk {
+            ReorderedServers => true,
+            Archive if others.contains(&FailingArchive) => false,
+            _ => layout.product == Product::Postgres,
+        };
+        [Archive, RecoveryTarget, RotatedPassword, ReorderedServers]
+            .into_iter()
+            .filter(|it| random.bool() && fits(it))
+            .collect()
+    }
+
     pub fn name(self) -> String {
         format!("{self:?}").chars().take_while(char::is_ascii_alphabetic).collect()
     }
@@ -113,6 +135,25 @@ impl Quirks {
         let run = |server: &Server, statements: &[&str]| server.sql(statements).unwrap();
         for quirk in all {
             match *quirk {
+                // The round does these.
+                Quirk::Archive | Quirk::ReorderedServers => {}
+                Quirk::RecoveryTarget => {
+                    let time = format!(
+                        "ALTER SYSTEM SET recovery_target_time = '{}'",
+                        run(writer, &["SELECT now()"])[0][0]
+                    );
+                    run(writer, &[&time, "ALTER SYSTEM SET recovery_target_action = promote"]);
+                }
+                Quirk::RotatedPassword => {
+                    let login = format!("host={} user=rotated password=old", at(1).host.address);
+                    run(
+                        writer,
+                        &[
+                            &format!("ALTER SYSTEM SET primary_conninfo = '{login}'"),
+                            "SELECT pg_reload_conf()",
+                        ],
+                    );
+                }
                 Quirk::LogicalSlot => {
                     run(writer, &["SELECT pg_create_logical_replication_slot('reader', 'pgoutput')"]);
                     unique.push(Unique::Slot);

@@ -45,12 +45,26 @@ pub fn run(
     random: &mut Rng,
     (region, writer): (usize, usize),
 ) -> Result<bool, Flag> {
+    let order = format!(
+        "workflow run {WORKFLOW} --from {} --to {} --reason repair",
+        REGIONS[writer], REGIONS[region]
+    );
+    run_by(&order, cluster, history, random, (region, writer))
+}
+
+/// The same with this command.
+pub fn run_by(
+    order: &str,
+    cluster: &mut Cluster,
+    history: &mut History,
+    random: &mut Rng,
+    (region, writer): (usize, usize),
+) -> Result<bool, Flag> {
     let mut had = cluster.servers[region].rows().unwrap_or_default();
     // A server that its guard keeps stopped cannot be read, but its application knows what it has committed.
     had.extend(history.lost_in(region));
     let (began, name) = (now(), REGIONS[region]);
-    let order = format!("workflow run {WORKFLOW} --from {} --to {name} --reason repair", REGIONS[writer]);
-    let printed = cluster.sites.run(&order);
+    let printed = cluster.sites.run(order);
     let newest = cluster.sites.executions().into_iter().rfind(|execution| execution["workflow"] == WORKFLOW);
     let Some(id) = newest.filter(|_| printed.succeeded()).map(|execution| text(&execution["id"]).to_owned())
     else {

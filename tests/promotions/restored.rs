@@ -20,6 +20,8 @@ const LAYOUT: Layout = Layout {
     reader: ReaderStage::Absent,
     waives_approval: false,
     sentinels: false,
+    slots: false,
+    semi_sync: false,
 };
 
 /// Commits one row for each number. The applications' rows are lower.

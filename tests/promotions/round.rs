@@ -6,17 +6,18 @@ use fastrand::Rng;
 use serde_json::Value;
 
 use crate::applications::Commit;
+use crate::archive::Archive;
 use crate::cluster::{Cluster, PATIENCE};
 use crate::faults::Injector;
 use crate::guard::Guard;
 use crate::judge::{self, Breach, Flag, History};
 use crate::layout::{Product, REGIONS};
-use crate::operator::{repair_standbys, restore_service, sole_writer};
+use crate::operator::{approve, repair_standbys, restore_service, sole_writer};
 use crate::plan::{Fault, Plan};
 use crate::quirks::{Quirk, Quirks};
 use crate::sites::{is_busy, list, seconds, text};
 use crate::story::{now, sleep, within};
-use crate::{kept, postgres, rejoin};
+use crate::{afterwards, kept, postgres, rejoin};
 
 /// For how many seconds the operator starts over because the writer failed or moved during the repair, as it may on a busy machine.
 const RECOVERY: f64 = 3.0 * PATIENCE;
@@ -29,6 +30,9 @@ pub fn play(cluster: &mut Cluster, plan: &Plan, is_first: bool) -> Result<Vec<St
         Some(writer) => writer,
         None => round.recover(cluster, true)?,
     };
+    if plan.quirks.contains(&Quirk::Archive) {
+        round.history.archive = Some(Archive::create(cluster, &cluster.servers[old]).unwrap());
+    }
     if plan.has(Fault::Restore) {
         cluster.servers.iter().for_each(|server| server.take_snapshot());
         sleep(1.5);
@@ -49,6 +53,7 @@ pub fn play(cluster: &mut Cluster, plan: &Plan, is_first: bool) -> Result<Vec<St
     }
     round.history.quirks.relax(cluster);
     let new = round.recover(cluster, plan.approves)?;
+    afterwards::check_archive(cluster, &mut round.history, new)?;
     round.events.insert(if new == old { "writer stayed" } else { "writer moved" });
     let is_triggered = |execution: &Value| {
         execution["workflow"] == rejoin::WORKFLOW
@@ -62,6 +67,28 @@ pub fn play(cluster: &mut Cluster, plan: &Plan, is_first: bool) -> Result<Vec<St
         round.events.insert("approved");
     }
     Ok(round.events.into_iter().map(str::to_owned).chain(round.history.events).collect())
+}
+
+/// Kills the writer of a repaired cluster, checks that it is replaced, and repairs the cluster again.
+pub fn crash(cluster: &mut Cluster, plan: &Plan) -> Result<(), Flag> {
+    let mut round = Round::new(cluster, plan);
+    let old = sole_writer(cluster).map_or_else(|| round.recover(cluster, true), Ok)?;
+    (round.history.damaged, round.history.failed[old]) = (true, Some(now()));
+    cluster.servers[old].kill();
+    let is_replaced = within(PATIENCE, || {
+        if !cluster.layout.unattended && round.history.approvals.is_empty() {
+            approve(cluster, &mut round.history);
+        }
+        cluster.sites.region_in_dns().is_some_and(|new| new != old && cluster.applications.writers() == [new])
+    });
+    if !is_replaced {
+        return Err(Flag(
+            Breach::NextCrash,
+            cluster.sites.moves().pop().unwrap_or_default()["headline"].to_string(),
+        ));
+    }
+    cluster.servers[old].start();
+    round.recover(cluster, true).map(drop)
 }
 
 /// Whether `workflow ready` passes with the quirks, once the daemon has probed the servers again.
@@ -120,14 +147,29 @@ impl Round {
             }
             self.check_unique(cluster, writer)?;
             self.history.quirks.undo(cluster, writer);
-            if !within(PATIENCE, || has_moved(cluster) || leftover(cluster).is_none()) {
-                return Err(Flag(Breach::Leftover, leftover(cluster).unwrap_or_default()));
-            }
+            self.clear_up(cluster, writer)?;
             if !has_moved(cluster) && self.judge(cluster, writer)? {
                 return Ok(writer);
             }
         }
         Err(Flag(Breach::Leftover, problem))
+    }
+
+    /// Follows the remaining alerts until the database is as before, or the writer has moved.
+    fn clear_up(&mut self, cluster: &mut Cluster, writer: usize) -> Result<(), Flag> {
+        let deadline = now() + 1.5 * PATIENCE;
+        while sole_writer(cluster) == Some(writer) {
+            afterwards::follow_alerts(cluster, &mut self.history, &mut self.kills, writer)?;
+            let left = leftover(cluster).map(|what| Flag(Breach::Leftover, what));
+            match left
+                .or_else(|| afterwards::difference(cluster, writer).map(|what| Flag(Breach::Changed, what)))
+            {
+                None => break,
+                Some(flag) if now() > deadline => return Err(flag),
+                Some(_) => sleep(0.7),
+            }
+        }
+        Ok(())
     }
 
     /// Checks that what only the first writer had is still there, unless a kept copy has it.
@@ -259,6 +301,9 @@ fn leftover(cluster: &Cluster) -> Option<String> {
         list(&cluster.sites.get("/v1/obligations")).first().or(list(&status["database_alerts"]).first())
     {
         return Some(open.to_string());
+    }
+    if status["protection"][0]["protected"] == false {
+        return Some(status["protection"].to_string());
     }
     if status["automation"]["enabled"] != true || !status["disarmed"].is_null() {
         return Some(format!("automation {}, disarmed {}", status["automation"], status["disarmed"]));

@@ -146,7 +146,23 @@ impl<'a> Sites<'a> {
 
     /// Runs a command at the leading site, and notes it in the story with its output.
     pub fn run(&self, arguments: &str) -> CommandOutput {
-        let site = self.leader();
+        self.run_at(self.leader(), arguments)
+    }
+
+    /// Reverses the list of the database's servers at all sites.
+    pub fn reverse_servers(&self) {
+        for (number, Site { daemon, .. }) in self.sites.iter().enumerate() {
+            let text = daemon.read("pointsman.yaml");
+            let listed = text.split_once("across: {").unwrap().1.split_once('}').unwrap().0;
+            daemon.write(
+                "pointsman.yaml",
+                &text.replace(listed, &Vec::from_iter(listed.rsplit(", ")).join(", ")),
+            );
+            self.run_at(number, "reload");
+        }
+    }
+
+    fn run_at(&self, site: usize, arguments: &str) -> CommandOutput {
         let mut command = binary();
         command.env("POINTSMAN_CONFIG", self.sites[site].daemon.config());
         command.env("POINTSMAN_SITE", format!("site{site}"));

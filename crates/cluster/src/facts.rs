@@ -296,6 +296,8 @@ pub struct DatabaseFacts {
     pub resumed_at: Option<u64>,
     /// PostgreSQL standby: the replication slots that keep log files and have no consumer.
     pub idle_slots: Vec<String>,
+    /// MySQL: the transactions that it has received.
+    pub gtids: Option<crate::GtidSet>,
     /// MySQL writer: its semi-synchronous replication, if that could be read.
     pub semi_sync: Option<crate::SemiSync>,
 }

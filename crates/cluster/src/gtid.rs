@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 /// The transactions that a server has.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub enum GtidSet {
     /// MySQL: intervals of numbers, ascending and apart from one another, for each series.
     Mysql(BTreeMap<String, Vec<Interval>>),
@@ -93,6 +93,20 @@ impl GtidSet {
             _ => {}
         }
         self
+    }
+
+    /// How many GTIDs of `other` the server with this set and this ID would give to new transactions.
+    pub fn would_reuse(&self, server: &str, other: &Self) -> u64 {
+        match (self, other) {
+            (Self::Mysql(own), Self::Mysql(others)) => {
+                let [own, others] = [own, others].map(|it| it.get(server).map_or(0, |it| length(it)));
+                others.saturating_sub(own)
+            }
+            (Self::Mariadb(own), Self::Mariadb(others)) => sum(others.iter().filter_map(|(domain, last)| {
+                last.get(&server.parse().ok()?)?.checked_sub(end(own.get(domain)?))
+            })),
+            _ => 0,
+        }
     }
 
     /// How many transactions there are: the position in the log that all servers share.

@@ -104,7 +104,10 @@ pub fn superseded_slots(snapshot: &Snapshot, writer: ServerId) -> Vec<(ServerId,
         match slot.is_logical {
             // A new slot with the same name lacks the changes that this one still has.
             true => successor.is_some_and(|it| it.is_synced),
-            false => successor.is_some() || slot.name == theirs.own_slot,
+            // Another consumer, such as a backup tool, may use slots with one name on several servers.
+            false => snapshot.reachable().any(|(id, it)| {
+                it.profile.role.own_slot == slot.name && (id == writer || successor.is_some())
+            }),
         }
     };
     let standbys =

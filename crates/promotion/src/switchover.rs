@@ -5,7 +5,7 @@
 //! commit is lost. No obligation is opened, because Patroni may give the role back to the region before the fence is
 //! set.
 
-use pointsman_workflow::{Act, DatabaseRole, Retry};
+use pointsman_workflow::{Act, DatabaseRole, Hazard, Retry};
 
 use super::confirm;
 use super::loss::Loss;
@@ -56,11 +56,24 @@ pub(super) fn assess(case: Case<'_>) -> Result<Verdict, Verdict> {
                 let why = format!("{} receives nothing from {}: {why}", candidate.name, leader.name);
                 return Err(Verdict::Wait { awaited: Awaited::Stream(new.0), why });
             }
+            let hazards = vec![Hazard::Ahead { server: case.address(old.0), by: None }];
+            if case.op().have_diverged(old.0, new.0) && case.needs_approval(&hazards) {
+                let question = format!(
+                    "{} may lack commits of {}, because the leader's log went backwards. Switch over, and lose them?",
+                    candidate.name, leader.name
+                );
+                return Err(Verdict::Ask { question, hazards });
+            }
             let names = (leader.name.clone(), candidate.name.clone());
             let steps = vec![Step::CatchUp(old.0), Step::Switchover { leader: old.0, names }, Step::Recheck];
-            Ok(Verdict::Go(Plan { steps, writer: Some(new.0), how: How::Handover, ..Plan::default() }.into()))
+            Ok(Verdict::Go(Plan { steps, writer: Some(new.0), how: switched(case, new), ..Plan::default() }.into()))
         }
     }
+}
+
+fn switched(case: Case<'_>, (id, _): Reachable<'_>) -> How {
+    let has_diverged = (0..case.op().nodes.len()).any(|other| case.op().have_diverged(id, other));
+    if has_diverged { How::Takeover } else { How::Handover }
 }
 
 /// The primary in another region that holds the leader key.
@@ -89,7 +102,7 @@ fn admit(
     Ok(Verdict::Already(Box::new(Plan {
         steps: vec![Step::Admit(admission)],
         writer: Some(id),
-        how: if asked { How::Handover } else { How::Unchanged },
+        how: if asked { switched(case, leader) } else { How::Unchanged },
         loss,
         remarks: vec![format!("{how} {}, on timeline {}", member.name, state.timeline())],
         ..Plan::default()

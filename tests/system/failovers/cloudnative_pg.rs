@@ -215,3 +215,27 @@ fn a_planned_move_is_forced_only_with_an_approval() {
     until("the obligation to be settled", SLOW, || obligations(&site.daemon).is_empty());
     assert!(!fra.is_declared_primary() && fra.insert(3).is_err() && ams.insert(3).is_ok());
 }
+
+#[test]
+#[ignore = "needs Kubernetes and CloudNativePG"]
+fn a_writer_whose_archive_fails_is_not_stopped_for_a_planned_move() {
+    let topology = Topology::start();
+    let fra = &topology.regions[0];
+    let site = topology.daemon(&[]);
+    // The secret does not exist, so no request is sent.
+    let key = json!({"name": "missing", "key": "key"});
+    let store = json!({
+        "destinationPath": "s3://shop", "endpointURL": "http://127.0.0.1:1",
+        "s3Credentials": {"accessKeyId": key, "secretAccessKey": key},
+    });
+    fra.apply("kubectl", &json!({"backup": {"barmanObjectStore": store}}));
+    until("the archive to fail", SLOW, || {
+        std::thread::sleep(Duration::from_secs(1));
+        let _ = fra.sql("SELECT txid_current(), pg_switch_wal()");
+        fra.cluster()["status"]["conditions"].to_string().contains("ContinuousArchivingFailing")
+    });
+    assert!(names(&site.ready(1), "archive"));
+    start(&site, "failover", 1);
+    assert!(question(&settled(&site)).is_some_and(|it| names(it, "archive")));
+    assert!(fra.insert(1).is_ok() && fra.is_declared_primary());
+}

@@ -8,13 +8,14 @@ use pointsman_test_support::times;
 use serde_json::Value;
 
 use super::rejoin::{ON_RETURN, REGIONS, approve, output, rejoin, rejoin_stage};
+use super::returns::until_protection;
 use crate::common::deployment::runtime;
 use crate::common::mysql_host::MysqlHost;
 use crate::common::mysql_pair::{Kind, Server};
 use crate::common::replicated::{
     DEMOTE, DIAL, PROMOTE, Replicated, Setup, has_succeeded, names, obligations, question,
 };
-use crate::common::{PATIENCE, until};
+use crate::common::{PATIENCE, copy_directory, until};
 
 const NOTES: &str = "SELECT note FROM shop.orders";
 
@@ -361,6 +362,85 @@ fn the_data_stays_until_every_condition_of_a_copy_holds() {
     assert!(pair.servers[1].accepts_writes());
 }
 
+fn restored_writer(kind: Kind) {
+    let pair = start(kind, &ON_RETURN.replace("1s", "1h"), &rejoin_stage(""));
+    let Pair { world, hosts, servers: [fra, ams] } = &pair;
+    let snapshot = hosts[0].path("snapshot");
+    let start = || {
+        hosts[0].run("start");
+        fra.until_up();
+        fra.sql("SET GLOBAL read_only = OFF");
+    };
+    hosts[0].run("stop");
+    copy_directory(fra.data(), &snapshot);
+    until_protection(world, "protected", false);
+    start();
+    (0..3).for_each(|_| insert(fra, "lost"));
+    ams.sql("STOP REPLICA; START REPLICA");
+    fra.wait_for(ams);
+    until_protection(world, "protected", true);
+
+    hosts[0].run("crash");
+    until_protection(world, "protected", false);
+    fs::remove_dir_all(fra.data()).unwrap();
+    fs::rename(snapshot, fra.data()).unwrap();
+    start();
+    until_protection(world, "reason", "diverged");
+    (0..6).for_each(|_| insert(fra, "new"));
+    // The replica continues, and skips three of them.
+    ams.sql("STOP REPLICA; SET GLOBAL slave_exec_mode = IDEMPOTENT; START REPLICA");
+    fra.wait_for(ams);
+    world.ready(1);
+
+    world.follow_advice(&world.until_alert("diverged_standbys"), "workflow run");
+    world.asks();
+    let saved = output(&approve(world), "saved").to_owned();
+    assert!(names(&hosts[1].read_saved(Path::new(&saved), NOTES), "lost"));
+    assert_follows(ams, fra);
+    until_protection(world, "protected", true);
+}
+
+#[test]
+fn semi_synchronous_replication_moves_with_the_writer_and_its_absence_is_an_alert() {
+    const STATE: &str =
+        "SELECT @@rpl_semi_sync_master_timeout; SHOW STATUS LIKE 'Rpl_semi_sync_master_status'";
+    let [mut fra, ams] = Server::pair(&Kind::mariadb());
+    ams.sql("STOP REPLICA; SET GLOBAL rpl_semi_sync_slave_enabled = ON; START REPLICA");
+    fra.sql("SET GLOBAL rpl_semi_sync_master_timeout = 3600000, rpl_semi_sync_master_enabled = ON");
+    let setup = Setup { options: "unreachable_writer: promote", ..Setup::default() };
+    let world = Replicated::mariadb(&[&fra, &ams], setup);
+    let advice = world.ready(1);
+    fra.sql(advice[advice.find("GRANT").unwrap()..].split(';').next().unwrap());
+    let durability = fra.sql(STATE);
+
+    let moved = world.move_to_ams();
+    assert_follows(&fra, &ams);
+    assert_eq!(ams.sql(STATE), durability);
+    world.daemon.until_health("fra", "healthy");
+    world.order(&["workflow", "run", "failover", "--from", "ams", "--to", "fra"]);
+    assert!(has_succeeded(&world.settled_after(&moved)));
+    assert_follows(&ams, &fra);
+
+    until("the checks to see the writer", PATIENCE, || {
+        world.daemon.get("/v1/status")["groups"][0]["evidence"]["leader"] == fra.address().to_string()
+    });
+    fra.kill();
+    world.move_to_ams();
+    insert(&ams, "alone");
+    assert!(names(&world.until_alert("lowered_durability"), "rpl_semi_sync_master_enabled"));
+}
+
+#[test]
+fn readiness_names_memory_tables_and_the_statement_that_converts_them() {
+    let pair = start(Kind::mariadb(), ON_RETURN, &rejoin_stage(""));
+    let [fra, ams] = &pair.servers;
+    fra.sql("CREATE TABLE shop.cache (id int PRIMARY KEY) ENGINE = MEMORY");
+    let advice = pair.world.ready(1);
+    fra.sql(advice[advice.find("ALTER").unwrap()..].split(';').next().unwrap());
+    fra.wait_for(ams);
+    pair.world.ready(0);
+}
+
 /// Runs each scenario with MariaDB, and among the long tests with MySQL.
 macro_rules! with_both {
     ($($(#[$long:meta])? $name:ident: $scenario:ident,)*) => {$(
@@ -381,6 +461,7 @@ macro_rules! with_both {
 }
 
 with_both! {
+    a_replica_that_continues_after_a_restore_of_the_writer_is_rebuilt: restored_writer,
     after_crashes_under_load_every_acknowledged_commit_is_on_both_servers_or_saved: unattended_cycles,
     the_lost_commits_of_a_stopped_server_are_counted_approved_and_saved: approval,
     #[ignore = "long"]

@@ -26,7 +26,7 @@ stages:
 }
 
 #[track_caller]
-fn until_protection(world: &Replicated, field: &str, expected: impl Into<Value>) -> Value {
+pub(super) fn until_protection(world: &Replicated, field: &str, expected: impl Into<Value>) -> Value {
     let (mut view, expected) = (Value::Null, expected.into());
     until(&format!("`{field}` to be {expected}"), PATIENCE, || {
         view = world.daemon.get("/v1/status")["protection"][0].clone();

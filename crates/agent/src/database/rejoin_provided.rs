@@ -52,7 +52,10 @@ pub(super) async fn perform(
             }
             Rejoin::Wait(why) => why,
             Rejoin::Rebuild(writer) => {
-                let steps = provider::rebuild_steps(task, seen, id, writer);
+                let mut steps = provider::rebuild_steps(task, seen, id, writer);
+                if task.op.have_diverged(id, writer) {
+                    steps += " Before you retry, confirm the new standby with the command that `pointsman status` shows.";
+                }
                 let why =
                     format!("{region} may hold the only copy of some commits, and must be rebuilt. {steps}");
                 return Err(not_applied(why, Retry::Never));

@@ -42,9 +42,16 @@ pub struct Order {
 }
 
 /// Agents of earlier releases ignore `redis` and `provider`, and would take the servers for plain PostgreSQL. Such
-/// an operation is therefore sent under a name that they refuse. The same applies to `restore` in a `capacity` operation.
+/// an operation is therefore sent under a name that they refuse. The same applies to `restore` in a `capacity` operation,
+/// and to a rewind. A failover keeps its name, because its `writer_log` makes every agent ask.
 pub(super) fn serialize_op<S: Serializer>(op: &Op, serializer: S) -> Result<S::Ok, S::Error> {
     match op {
+        Op::Rejoin(rejoin) if !rejoin.database.context.branches.is_empty() => {
+            serializer.collect_map([("diverged_rejoin", rejoin)])
+        }
+        Op::Database(database) if database.hands_over_after_rewind() => {
+            serializer.collect_map([("diverged_database", database)])
+        }
         Op::Database(database) if database.redis => serializer.collect_map([("redis_database", database)]),
         Op::Database(database) if database.provider.is_some() => {
             serializer.collect_map([("provided_database", database)])
@@ -121,6 +128,20 @@ mod tests {
             let sent: Value = json!(order);
             assert_eq!(sent["op"].as_object().unwrap().keys().collect::<Vec<_>>(), [name]);
             assert_eq!(serde_json::from_value::<Order>(sent).unwrap(), order);
+        }
+    }
+
+    #[test]
+    fn after_a_rewind_an_old_agent_refuses_a_planned_move_but_no_failover() {
+        for (health, name) in
+            [(Some(pointsman_workflow::WriterHealth::Serves), "diverged_database"), (None, "database")]
+        {
+            let op = json!({"cluster": "db", "role": "writer", "region": "us", "nodes": [], "application": {"roles": []},
+            "unreachable_writer": "ask", "writer_health": health, "context": {"branches": {"us:5432": 1}}});
+            let op: Op = serde_json::from_value(json!({"database": op})).unwrap();
+            let sent = serialize_op(&op, serde_json::value::Serializer).unwrap();
+            assert!(sent[name].is_object(), "{sent}");
+            assert_eq!(serde_json::from_value::<Op>(sent).unwrap(), op);
         }
     }
 }

@@ -117,4 +117,14 @@ mod tests {
         let pods = json!([pulling, unscheduled, unscheduled, ready]);
         assert_eq!(pending(&pods), "2 × Unschedulable: no room; 1 × ImagePullBackOff");
     }
+
+    #[test]
+    fn a_canary_gets_pods_at_a_pause_step_but_not_while_it_is_paused() {
+        let halts = |strategy: &str, paused: bool, reason: &str| {
+            let spec = json!({"paused": paused, "strategy": {strategy: {}}});
+            is_halted(&json!({"spec": spec, "status": {"pauseConditions": [{"reason": reason}]}}))
+        };
+        assert!(halts("canary", true, "") && halts("canary", false, "InconclusiveAnalysisRun"));
+        assert!(!halts("canary", false, "CanaryPauseStep") && !halts("blueGreen", true, ""));
+    }
 }

@@ -34,17 +34,20 @@ impl Branches {
         self.0.extend(group.into_iter().map(|server| (server.clone(), number)));
     }
 
-    /// Records that a server has the data of `source`.
-    pub(super) fn join(&mut self, servers: &[String], server: &str, source: &str) {
+    /// Records that a server has the data of `source`. If all `servers` have it then, returns the other addresses
+    /// that did not.
+    pub(super) fn join(&mut self, servers: &[String], server: &str, source: &str) -> Vec<String> {
         if !self.differ(server, source) {
-            return;
+            return Vec::new();
         }
         if !self.0.contains_key(source) {
             self.split(servers, [&source.to_owned()]);
         }
         self.0.insert(server.to_owned(), self.0[source]);
-        if !servers.iter().any(|server| self.differ(server, source)) {
-            self.0.clear();
+        if servers.iter().any(|server| self.differ(server, source)) {
+            return Vec::new();
         }
+        let common = self.0[source];
+        std::mem::take(&mut self.0).into_iter().filter(|(_, it)| *it != common).map(|(it, _)| it).collect()
     }
 }

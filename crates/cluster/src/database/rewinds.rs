@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Branches;
 use crate::facts::accepts_writes;
-use crate::{DatabaseFacts, Facts, NodeView, Round};
+use crate::{DatabaseFacts, Facts, GtidSet, NodeView, Round};
 
 /// The size of a page of PostgreSQL's log. Only at the end of a page can a flushed log end within a record.
 const PAGE: u64 = 8192;
@@ -30,6 +30,8 @@ pub struct RewindRecord {
     branches: Branches,
     /// When a server was last rebuilt or confirmed. A site that was away must not report an earlier rewind again.
     settled: Timestamp,
+    /// Servers that were removed from the configuration while they had other data.
+    removed: BTreeSet<String>,
 }
 
 /// The end of a server's log when it last answered.
@@ -42,12 +44,20 @@ struct End {
     is_primary: bool,
     timeline: u32,
     position: u64,
+    /// The last position on this timeline that is known to be the end of a record.
+    boundary: u64,
+    gtids: Option<GtidSet>,
+    /// The servers that have GTIDs which this one would use again, with the number of such GTIDs.
+    holders: BTreeMap<String, u64>,
     /// Set from a rewind until the server writes again: the standbys that have nothing of the part that it has lost.
     unaffected: Option<BTreeSet<String>>,
 }
 
 impl End {
-    fn of(facts: &DatabaseFacts, at: Timestamp) -> Self {
+    fn of(facts: &DatabaseFacts, before: Option<&Self>, at: Timestamp) -> Self {
+        // A crash may lose what was not flushed, and no standby has that.
+        let position = facts.received.saturating_sub(facts.unflushed);
+        let before = before.filter(|it| it.is_primary && it.started == facts.started);
         Self {
             at,
             system: facts.system,
@@ -55,8 +65,14 @@ impl End {
             started: facts.started,
             is_primary: !facts.standby,
             timeline: facts.timeline,
-            // A crash may lose what was not flushed, and no standby has that.
-            position: facts.received.saturating_sub(facts.unflushed),
+            position,
+            boundary: if position.is_multiple_of(PAGE) {
+                before.map_or(0, |it| it.boundary)
+            } else {
+                position
+            },
+            gtids: facts.gtids.clone(),
+            holders: BTreeMap::new(),
             unaffected: None,
         }
     }
@@ -64,10 +80,11 @@ impl End {
     /// Whether a primary has lost a part of the log that ended here.
     fn is_lost_by(&self, now: &DatabaseFacts) -> bool {
         // A busy server may have passed its old position before the first probe.
-        let resumed_at =
-            now.resumed_at.filter(|_| now.started != self.started && !self.position.is_multiple_of(PAGE));
-        let is_shorter = resumed_at.unwrap_or(now.received) < self.position;
-        now.timeline <= self.timeline && (is_shorter || (has_wal(now) && now.timeline < self.timeline))
+        let resumed_at = now.resumed_at.filter(|_| now.started != self.started);
+        let is_shorter = now.received < self.position || resumed_at.is_some_and(|at| at < self.boundary);
+        // MySQL's timeline is also 0 if its record has become unreadable, but that takes a transaction on a writer.
+        let knows_timeline = now.timeline > 0 || now.fenced || now.received == self.position;
+        now.timeline <= self.timeline && (is_shorter || (knows_timeline && now.timeline < self.timeline))
     }
 }
 
@@ -88,9 +105,10 @@ impl Rewinds {
 
     /// Records that a server has the data of `source`, because it was rebuilt or an operator says so.
     pub fn settle(&mut self, servers: &[String], server: &str, source: &str, now: Timestamp) {
-        self.record.branches.join(servers, server, source);
+        self.record.removed.extend(self.record.branches.join(servers, server, source));
         self.record.settled = self.record.settled.max(now);
         self.ends.remove(server);
+        self.ends.values_mut().for_each(|end| end.holders.retain(|holder, _| holder != server));
         // This site has been watching the source, so a rewind from now on is a new one.
         self.ends.entry(source.to_owned()).and_modify(|end| end.at = end.at.max(now));
     }
@@ -112,17 +130,26 @@ impl Rewinds {
         let answers: Vec<(&String, &DatabaseFacts)> = answers.collect();
         let settled = self.record.settled;
         self.ends.retain(|_, end| end.at >= settled);
+        for server in servers.iter().filter(|server| self.record.removed.remove(*server)) {
+            self.record.branches.split(servers, [server]);
+        }
 
         let mut ends = Vec::new();
         for &(server, facts) in &answers {
-            let mut end = End::of(facts, now);
+            let mut end = End::of(facts, self.ends.get(server), now);
+            end.holders = self.holders(servers, (server, facts));
             if end.is_primary {
                 end.unaffected = self.watch_primary(servers, (server, facts), &answers);
                 self.find_standbys_ahead(servers, (server, facts), &answers);
+                self.find_reused_gtids(servers, (server, facts), &end.holders);
             }
             ends.push((server.clone(), end));
         }
         self.ends.extend(ends);
+        self.find_crossings(servers, &answers);
+        let stopped =
+            servers.iter().zip(&round.views).filter(|(_, view)| matches!(view, NodeView::Refused(_)));
+        stopped.for_each(|(server, _)| self.complete_end(server, &answers));
         if answers.iter().any(|(_, facts)| accepts_writes(facts)) {
             self.ends.retain(|server, _| servers.contains(server));
         }
@@ -175,6 +202,75 @@ impl Rewinds {
             .filter(may_follow)
             .for_each(|other| self.record.branches.split(servers, [other]));
         None
+    }
+
+    /// Separates each standby that streams from a server with other data: it no longer has that of its former peers.
+    fn find_crossings(&mut self, servers: &[String], answers: &[(&String, &DatabaseFacts)]) {
+        for &(server, facts) in answers.iter().filter(|(_, it)| it.standby && it.streaming) {
+            let sender = facts.sender.as_ref().map(|(host, port)| format!("{host}:{port}"));
+            let mut sources = self.ends.iter().filter(|(other, end)| {
+                servers.contains(other)
+                    && (sender.as_ref() == Some(other) || facts.source.as_ref() == Some(&end.name))
+            });
+            let has_peer =
+                servers.iter().any(|other| other != server && !self.branches().differ(other, server));
+            if has_peer && sources.any(|(source, _)| self.branches().differ(source, server)) {
+                self.record.branches.split(servers, [server]);
+            }
+        }
+    }
+
+    /// Adds to the end of a stopped PostgreSQL primary what its standbys have got since its last answer.
+    fn complete_end(&mut self, server: &str, answers: &[(&String, &DatabaseFacts)]) {
+        let is_last = |end: &End| {
+            self.ends.values().filter(|it| it.is_primary && it.timeline >= end.timeline).count() == 1
+        };
+        let Some(end) = self.ends.get(server).filter(|end| end.is_primary && is_last(end)) else { return };
+        let standbys = answers.iter().filter(|(other, it)| {
+            has_wal(it)
+                && !it.streaming
+                && (it.system, it.timeline) == (end.system, end.timeline)
+                && !self.branches().differ(other, server)
+        });
+        let boundary = standbys.map(|(_, it)| it.replayed).fold(end.boundary, u64::max);
+        self.ends.entry(server.to_owned()).and_modify(|end| end.boundary = boundary);
+    }
+
+    /// The value of [`End::holders`]. Only answers of earlier rounds are certainly older than this one.
+    fn holders(
+        &self,
+        servers: &[String],
+        (server, facts): (&String, &DatabaseFacts),
+    ) -> BTreeMap<String, u64> {
+        let count = |other: &String| {
+            Some(facts.gtids.as_ref()?.would_reuse(&facts.name, self.ends.get(other)?.gtids.as_ref()?))
+        };
+        let others = servers.iter().filter(|other| *other != server);
+        others.filter_map(|other| Some((other.clone(), count(other).filter(|it| *it > 0)?))).collect()
+    }
+
+    /// Finds the servers that will skip transactions of a MySQL primary, because they have others with the same GTIDs. The
+    /// primary may have lost those long ago, or as a replica.
+    fn find_reused_gtids(
+        &mut self,
+        servers: &[String],
+        (server, facts): (&String, &DatabaseFacts),
+        holders: &BTreeMap<String, u64>,
+    ) {
+        let before = self.ends.get(server).filter(|it| it.name == facts.name);
+        let has_grown = before.is_some_and(|it| it.is_primary && facts.received > it.position);
+        let has_logged = has_grown && facts.resumed_at.is_none();
+        if !accepts_writes(facts) && !has_logged {
+            return;
+        }
+        let earlier = before.map(|it| &it.holders).filter(|it| !it.is_empty());
+        let mut groups: BTreeMap<u64, Vec<&String>> = BTreeMap::new();
+        for (other, count) in
+            earlier.unwrap_or(holders).iter().filter(|(it, _)| !self.branches().differ(it, server))
+        {
+            groups.entry(*count).or_default().push(other);
+        }
+        groups.into_values().for_each(|group| self.record.branches.split(servers, group));
     }
 
     /// Finds PostgreSQL standbys that had more log in an earlier round than their writer has now. That also shows a

@@ -115,8 +115,8 @@ impl Durability {
             NodeView::Answered(Facts::Database(facts)) => Some(facts),
             _ => None,
         });
-        // A writer restarts read-only, and a setting that it loses then is no operator's choice.
-        self.holder.take_if(|(name, _)| answers.clone().any(|it| it.name == *name && !accepts_writes(it)));
+        // A setting that a writer loses in a restart is no operator's choice.
+        self.holder.take_if(|(name, _)| !answers.clone().any(|it| it.name == *name && accepts_writes(it)));
         let mut writers = answers.filter(|facts| accepts_writes(facts));
         let (Some(writer), None) = (writers.next(), writers.next()) else { return };
         let holder = Some((writer.name.clone(), writer.timeline));

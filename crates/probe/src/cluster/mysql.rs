@@ -100,6 +100,7 @@ fn facts(state: ServerState, last_move: Option<&(u32, String)>) -> DatabaseFacts
             .is_some_and(|source| source.delay > 0 || !source.filters.is_empty()),
         source: state.source.filter(|_| role != ServerRole::Writer).map(|source| source.id),
         trouble,
+        gtids: Some(state.received),
         ..DatabaseFacts::default()
     }
 }

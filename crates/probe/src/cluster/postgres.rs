@@ -75,7 +75,7 @@ SELECT (SELECT system_identifier FROM pg_control_system()) AS system,
                            WHERE checkpoint_time <= pg_postmaster_start_time()))::text END AS resumed_at,
        ARRAY(SELECT slot_name::text FROM pg_replication_slots AS slot
              WHERE pg_is_in_recovery() AND NOT active AND restart_lsn IS NOT NULL
-               AND to_jsonb(slot) ->> 'synced' IS DISTINCT FROM 'true'
+               AND (to_jsonb(slot) ->> 'synced' = 'true' AND current_setting('sync_replication_slots', true) = 'on') IS NOT TRUE
              ORDER BY 1 LIMIT 20) AS idle_slots";
 
 /// Reads a server's own state.

@@ -24,6 +24,15 @@ impl Product {
     pub fn has_gtids(self) -> bool {
         matches!(self, Self::Mysql | Self::Mariadb)
     }
+
+    /// The name that a server reports to probes, and has in GTIDs.
+    pub fn server_id(self, server: usize) -> String {
+        match self {
+            Self::Mysql => format!("00000000-0000-0000-0000-00000000000{server}"),
+            Self::Mariadb => server.to_string(),
+            Self::Postgres | Self::Valkey => super::observe::address(server),
+        }
+    }
 }
 
 /// What an entry changes.
@@ -146,9 +155,9 @@ impl Log {
             && other.contents[common + 1..].iter().any(|contents| contents.forks == self.end().forks)
     }
 
-    /// MySQL: whether the GTIDs of `other` include that of an entry which `other` does not have.
-    pub fn has_reused_gtid_in(&self, other: &Self) -> bool {
-        self.entries[self.common_entries(other)..].iter().any(|own| {
+    /// MySQL: the first entry that `other` lacks, although its GTIDs include that of the entry.
+    pub fn reused_in(&self, other: &Self) -> Option<&Entry> {
+        self.entries[self.common_entries(other)..].iter().find(|own| {
             own.gtid.1 <= other.end().gtids[own.gtid.0] && other.entries.iter().all(|its| its.id != own.id)
         })
     }
@@ -180,10 +189,8 @@ impl Contents {
         let last = (0..).zip(self.gtids).filter(|(_, number)| *number > 0);
         match product {
             Product::Mysql => GtidSet::Mysql(
-                last.map(|(server, number)| {
-                    (format!("00000000-0000-0000-0000-00000000000{server}"), vec![(1, number)])
-                })
-                .collect(),
+                last.map(|(server, number)| (product.server_id(server as usize), vec![(1, number)]))
+                    .collect(),
             ),
             _ => GtidSet::Mariadb([(0, last.collect())].into()),
         }

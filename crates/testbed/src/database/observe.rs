@@ -158,13 +158,14 @@ impl Cluster {
             name: if self.is_postgres() {
                 String::new()
             } else {
-                self.stream_name(at).unwrap_or_else(|| address(at))
+                self.stream_name(at).unwrap_or_else(|| self.product.server_id(at))
             },
             source: server.source.filter(|_| !self.is_postgres()).map(|source| match self.product {
                 Product::Valkey => server.offsets().current.id,
-                _ => address(source),
+                _ => self.product.server_id(source),
             }),
             started: if self.is_postgres() { 1 + at as u64 + 10 * u64::from(server.starts) } else { 0 },
+            gtids: self.product.has_gtids().then(|| server.log.end().gtid_set(self.product)),
             resumed_at: self.resumed_at(at),
             standby: role == NodeRole::Standby,
             fenced: role == NodeRole::Fenced,

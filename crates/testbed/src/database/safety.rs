@@ -31,7 +31,10 @@ impl Attempt {
         let logs = [one, other].map(|at| &world.cluster.servers[at].log);
         let common = logs[0].common_entries(logs[1]);
         let Witnessed { dropped, newest, .. } = &self.sight.witnessed;
-        let mut first = logs.iter().filter_map(|log| log.entries().get(common));
+        let mut first = (0..2).filter_map(|at| match world.cluster.product.has_gtids() {
+            true => logs[at].reused_in(logs[1 - at]),
+            false => logs[at].entries().get(common),
+        });
         // GTIDs stay comparable until the server reuses one, which only a later probe shows.
         let is_seen =
             !world.cluster.product.has_gtids() || first.clone().all(|entry| entry.id <= newest[entry.gtid.0]);
@@ -42,7 +45,7 @@ impl Attempt {
     fn shares_gtids(&self, world: &World, one: usize, other: usize) -> bool {
         let [own, others] = [one, other].map(|at| &world.cluster.servers[at].log);
         world.cluster.product.has_gtids()
-            && (own.has_reused_gtid_in(others) || others.has_reused_gtid_in(own))
+            && (own.reused_in(others).is_some() || others.reused_in(own).is_some())
             && !self.part_visibly(world, one, other)
     }
 

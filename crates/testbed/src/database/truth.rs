@@ -8,7 +8,7 @@ use std::ops::Range;
 use pointsman_base::Token;
 
 use super::cluster::Cluster;
-use super::log::{Commits, SERVERS_MAX};
+use super::log::{Commits, Log, Product, SERVERS_MAX};
 use super::server::Server;
 
 #[derive(Clone, Default)]
@@ -21,7 +21,7 @@ pub(super) struct Truth {
     pub heard_at: [u64; SERVERS_MAX],
     /// The commits that privileged clients have made at a closed server.
     pub privileged: Commits,
-    /// Some server was restored, has lost the end of its log, or was promoted by hand.
+    /// Some server was restored, has lost the end of its log or was promoted by hand, or a timeline or GTID was used twice.
     pub may_have_diverged: bool,
     /// The commits whose loss an operator has approved.
     pub given_up: Commits,
@@ -68,6 +68,9 @@ pub(super) struct Witnessed {
     pub primaries: [Option<(u32, u64, Vec<u32>)>; SERVERS_MAX],
     /// The entries that a primary had, and has visibly lost: it has reported less log than before.
     pub dropped: BTreeSet<u32>,
+    /// MySQL: such entries of each primary, until it shows a sign of having written since. Otherwise it looks exactly like
+    /// a server whose GTIDs still mean the same.
+    pub unused: [Vec<u32>; SERVERS_MAX],
     /// For each server, the newest entry that it had when it last answered as a primary.
     pub newest: [u32; SERVERS_MAX],
 }
@@ -111,6 +114,13 @@ pub(super) fn numbers(commits: Commits) -> Vec<usize> {
 
 impl Truth {
     pub fn tick(&mut self, cluster: &Cluster) {
+        let logs = || cluster.servers.iter().map(|server| &server.log);
+        let collide = |one: &Log, other| match cluster.product {
+            Product::Postgres => one.is_overwritten_in(other),
+            product => product.has_gtids() && one.reused_in(other).is_some(),
+        };
+        self.may_have_diverged =
+            self.may_have_diverged || logs().any(|one| logs().any(|other| collide(one, other)));
         for (at, server) in cluster.servers.iter().enumerate() {
             if cluster.answers(at) {
                 self.reachable_at[at] = cluster.now;

@@ -219,7 +219,7 @@ pub enum Op {
     #[serde(alias = "previous_capacity")]
     Capacity(capacity::CapacityOp),
     /// Gives a database's writer role to a region, or takes it away.
-    #[serde(alias = "redis_database", alias = "provided_database")]
+    #[serde(alias = "redis_database", alias = "provided_database", alias = "diverged_database")]
     Database(DatabaseOp),
     /// Sets the shares of traffic in the daemon's own table. Done by the daemon itself, not by an agent.
     Dial(dial::DialOp),
@@ -230,6 +230,7 @@ pub enum Op {
     /// Sends a notification.
     Notify(notify::NotifyOp),
     /// Makes a database server follow the writer.
+    #[serde(alias = "diverged_rejoin")]
     Rejoin(Box<rejoin::RejoinOp>),
     /// Delegates an operation to a remote agent.
     Remote(remote::RemoteOp),

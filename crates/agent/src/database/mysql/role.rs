@@ -20,16 +20,16 @@ pub(super) async fn assume(node: &mut Node, task: Task<'_>, expects_replica: boo
     let is_repointed = expects_replica && task.op.mysql.as_ref().is_some_and(|it| it.replication.is_some());
     let until =
         task.deadline.within(CONNECTS_WITHIN.max(task.op.context.timeout).min(task.deadline.left() / 2));
-    let mut own = node.semi_sync(task).await.ok().filter(|own| !own.is_enabled())?;
+    let mut own = node.semi_sync(task).await.ok().filter(|own| !own.as_writer(wanted).is_empty())?;
     while !own.has_replicas_for(wanted) {
         if !is_repointed || !pause(until).await {
-            return Some(format!("{name} commits without a semi-synchronous replica until one follows it"));
+            return Some(format!("{name} gets the semi-synchronous settings once a replica follows it"));
         }
         own = node.semi_sync(task).await.ok()?;
     }
     for statement in own.as_writer(wanted) {
         if let Err(error) = node.sql(task, &statement).await {
-            return Some(format!("{name} commits without a semi-synchronous replica: {error}"));
+            return Some(format!("{name} lacks the semi-synchronous settings: {error}"));
         }
     }
     Some(format!("semi-synchronous replication is enabled on {name}"))

@@ -151,3 +151,68 @@ fn a_site_that_was_away_follows_the_shared_record() {
     away.hear(&[writer(600), standby(600), standby(600)]);
     assert_eq!((leader.diverged(), away.diverged()), (String::new(), String::new()));
 }
+
+#[test]
+fn a_removed_standby_is_still_diverged_when_it_is_added_again() {
+    let mut site = restored();
+    site.configure("wa");
+    site.settle("a");
+    site.configure("wabc");
+    site.hear(&[writer(2000), standby(2000), standby(2000), standby(2000)]);
+    assert_eq!(site.diverged(), "b");
+}
+
+#[test]
+fn the_end_of_a_page_hides_no_rewind() {
+    let rounds: [&[_]; 3] = [
+        &[writer(900), standby(900)],
+        &[writer(PAGE), standby(PAGE)],
+        &[restarted(500, 9000), standby(9000)],
+    ];
+    assert_eq!(Site::after("wa", &rounds).diverged(), "a");
+}
+
+#[test]
+fn a_standby_shows_what_a_stopped_writer_had_after_its_last_answer() {
+    for (resumed_at, diverged) in [(600, "a"), (900, "")] {
+        let mut site = Site::after("wa", &[&[writer(500), standby(500)]]);
+        let left = DatabaseFacts { streaming: false, replayed: 900, ..standby(900) };
+        let views = vec![NodeView::Refused(String::new()), NodeView::Answered(Facts::Database(left))];
+        let now = site.now();
+        site.rewinds.hear(&site.servers, &Round::of(GroupId(0), views), now);
+        site.hear(&[restarted(resumed_at, 2000), standby(2000)]);
+        assert_eq!(site.diverged(), diverged);
+    }
+}
+
+#[test]
+fn a_promoted_replica_may_reuse_gtids_that_it_has_lost() {
+    let server = |name: &str, standby, gtids| DatabaseFacts {
+        name: name.to_owned(),
+        standby,
+        gtids: GtidSet::mariadb(gtids),
+        ..DatabaseFacts::default()
+    };
+    let round = |standby, own| {
+        [server("1", standby, own), server("2", true, "0-1-20"), server("3", true, "0-1-5,0-2-20")]
+    };
+    let mut site = Site::after("wab", &[&round(true, "0-1-10"), &round(true, "0-1-10")]);
+    assert_eq!(site.diverged(), "");
+    site.rewinds = serde_json::from_value(serde_json::json!(site.rewinds)).unwrap();
+    site.hear(&round(false, "0-1-30"));
+    assert_eq!(site.diverged(), "a");
+}
+
+#[test]
+fn the_writers_log_follows_its_address_through_edits_of_the_list() {
+    let views = [writer(900), standby(900)].map(|it| NodeView::Answered(Facts::Database(it)));
+    let now = pointsman_base::Now {
+        mono: pointsman_base::Mono(std::time::Duration::ZERO),
+        wall: Timestamp::default(),
+    };
+    let mut log = crate::WriterLog::hear(None, &Round::of(GroupId(0), views.into()), now).unwrap();
+    for (servers, address) in [("wa", Some("w")), ("baw", Some("w")), ("bax", None)] {
+        log.arrange(&Site::after(servers, &[]).servers);
+        assert_eq!((log.address(), log.has_rival()), (address, address.is_none()));
+    }
+}

@@ -79,12 +79,18 @@ impl World {
             let server = &cluster.servers[at];
             let entries = || server.log.entries().iter().map(|entry| entry.id);
             let resumed_at = cluster.resumed_at(at).unwrap_or(server.position());
+            let has_grown = witnessed.primaries[at].as_ref().is_some_and(|it| server.position() > it.1);
             if let Some((timeline, position, had)) = witnessed.primaries[at].take()
                 && server.is_primary()
                 && (server.timeline(), resumed_at) < (timeline, position)
             {
                 let kept = had.iter().zip(entries()).take_while(|(had, has)| *had == has).count();
-                witnessed.dropped.extend(&had[kept..]);
+                witnessed.unused[at].extend(&had[kept..]);
+            }
+            if !server.is_primary() {
+                witnessed.unused[at].clear();
+            } else if !cluster.product.has_gtids() || has_grown || cluster.resumed_at(at).is_none() {
+                witnessed.dropped.extend(witnessed.unused[at].drain(..));
             }
             if server.is_primary() {
                 witnessed.newest[at] = entries().fold(witnessed.newest[at], u32::max);

@@ -211,6 +211,13 @@ impl DatabaseOp {
         !branches.is_empty() && branches.differ(&address(one), &address(other))
     }
 
+    /// Whether it replaces a writer that works, while a rewind is on record.
+    pub fn hands_over_after_rewind(&self) -> bool {
+        self.role == DatabaseRole::Writer
+            && self.writer_health == Some(WriterHealth::Serves)
+            && !self.context.branches.is_empty()
+    }
+
     /// Whether Patroni or a provider runs the servers. Either replaces a primary within its region, which begins a
     /// timeline, and manages slots and synchronous standbys.
     pub fn is_managed(&self) -> bool {

@@ -207,4 +207,15 @@ mod tests {
         );
         assert_eq!(named("kubectl", Value::Null), None);
     }
+
+    #[test]
+    fn a_failing_archive_prevents_a_demotion_and_each_instance_is_restarted() {
+        for (status, is_demotable) in [("True", true), ("False", false)] {
+            let mut object = cluster(&json!({"self": "eu", "primary": "eu"}));
+            object["spec"]["instances"] = 3.into();
+            object["status"] = json!({"conditions": [{"type": "ContinuousArchiving", "status": status}]});
+            let declared = declaration(&object).unwrap();
+            assert_eq!((declared.undemotable.is_none(), declared.restarts), (is_demotable, 3));
+        }
+    }
 }
