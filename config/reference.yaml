@@ -264,8 +264,8 @@ geo:                            # client location data, which location-based pol
 defaults:                       # values for keys that are left out
   check:                        # defaults for all checks and clusters
     interval: 5s                # from the start of one probe to that of the next; default: 5s; 50ms to 1h
-    timeout: 2s                 # a slower probe fails; default: 2s (`postgres` and `mysql` clusters: 4s); at most the interval; an inherited
-                                # timeout is lowered to the interval
+    timeout: 2s                 # a slower probe fails; default: 2s (`postgres` and `mysql` clusters: 4s); at
+                                # most the interval; an inherited timeout is lowered to the interval
     rise: 3                     # consecutive passes that make a failed check pass; default: 3; at least 1
     fall: 2                     # consecutive failures that make a passing check fail; default: 2; at least 1
     retry_interval: 300ms       # delay after a result that contradicts the verdict, until `fall` or `rise` is

@@ -27,7 +27,9 @@ pub fn follow_alerts(
         let (kind, advice) =
             (text(&alert["kind"]), format!("{} {}", text(&alert["what"]), text(&alert["command"])));
         match kind {
-            "diverged_standbys" => rebuild(cluster, history, kills, &advice, writer)?,
+            "diverged_standbys" if alert["command"].is_string() => {
+                rebuild(cluster, history, kills, &advice, writer)?
+            }
             "idle_slots" | "lowered_durability" => run_statements(cluster, &advice)?,
             _ => continue,
         }
@@ -73,7 +75,7 @@ fn rebuild(
         None => {
             if !history.rebuilt[region] {
                 cluster.rebuild(region, writer).unwrap();
-                history.restored[region] = Some(now());
+                (history.restored[region], history.rebuilt[region]) = (Some(now()), true);
             }
             within(PATIENCE, || cluster.sites.run(&format!("{confirm} --reason rebuilt")).succeeded())
         }

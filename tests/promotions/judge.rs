@@ -84,6 +84,8 @@ pub struct History {
     pub discarded: [bool; 3],
     /// The test has made the server a new copy of the writer.
     pub rebuilt: [bool; 3],
+    /// The rows that the operator has dumped from a diverged standby, because the rejoin said that it cannot save them.
+    pub dumped: BTreeSet<u64>,
     pub archive: Option<Archive>,
     pub quirks: Quirks,
     /// `workflow ready` has failed because of them, and they are still in place.

@@ -20,7 +20,7 @@ pub fn list(cluster: &Cluster, region: usize) -> Vec<PathBuf> {
 /// Reads and removes the copies on a server's host, as the manual describes. Checks that those which Pointsman has named
 /// have the lost commits of that server, which no longer has them itself. Returns their rows.
 pub fn take(cluster: &Cluster, history: &mut History, region: usize) -> Result<BTreeSet<u64>, Flag> {
-    let mut rows = BTreeSet::new();
+    let mut rows = std::mem::take(&mut history.dumped);
     for path in &list(cluster, region) {
         if is_named(cluster, path) {
             let server = start(cluster, region, path);
@@ -64,10 +64,18 @@ fn is_named(cluster: &Cluster, path: &Path) -> bool {
     let executions = sites.executions();
     let reports =
         executions.iter().rev().map(|execution| format!("{execution}{}", report(text(&execution["id"]))));
-    cluster.mocks.messages().into_iter().chain(reports).any(|text| text.contains(name(path))) || {
-        sites.run("workflow ready");
-        sites.run("status").to_string().contains(name(path))
-    }
+    // A resumed rejoin of Valkey names its file by a pattern.
+    let pattern = path.with_file_name("dump.rdb.pointsman-*").display().to_string();
+    cluster
+        .mocks
+        .messages()
+        .into_iter()
+        .chain(reports)
+        .any(|text| text.contains(name(path)) || text.contains(&pattern))
+        || {
+            sites.run("workflow ready");
+            sites.run("status").to_string().contains(name(path))
+        }
 }
 
 /// Starts a server on a copy of the copy; `None` if it has only files of PostgreSQL's log.

@@ -141,6 +141,10 @@ impl Rejoin<'_, '_> {
         let asks =
             list(&decision["commands"]).iter().any(|command| text(command).contains("workflow approve"));
         let order = format!("workflow approve {} --reason repair", self.id);
+        if asks && text(&decision["what"]).contains("dump what you need") {
+            self.history.dumped.extend(self.cluster.servers[self.region].rows().unwrap_or_default());
+            self.history.events.insert("rejoin: dumped as advised".to_owned());
+        }
         if asks && self.cluster.sites.run(&order).succeeded() {
             self.questions.push(text(&decision["what"]).to_owned());
             self.history.events.insert("rejoin: approved".to_owned());

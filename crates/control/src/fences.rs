@@ -16,7 +16,8 @@ use tokio::task::JoinSet;
 
 use super::handle::ReplySender;
 
-/// Time that one node has to answer. After a start, role changes wait for these answers.
+/// Time that one node has to answer, unless the cluster's `timeout` is longer.
+/// After a start, role changes wait for these answers.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
 /// Time between two rounds of questions while answers are missing.
 const AGAIN_AFTER: Duration = Duration::from_secs(5);
@@ -54,7 +55,9 @@ impl Fences {
         let rebuilds = setup.config.store.etcd.is_some()
             && (daemon.wants_fences() || daemon.arming().disarmed().is_some());
         let mut tasks = JoinSet::new();
-        for op in databases(&setup.config, &setup.workflows) {
+        for mut op in databases(&setup.config, &setup.workflows) {
+            op.context.timeout =
+                setup.config.clusters.get(&op.cluster).map(|it| it.schedule.timeout).unwrap_or_default();
             // No guard runs for a cluster that chooses its writer itself.
             let history = (rebuilds && op.spanning_patroni().is_none())
                 .then(|| daemon.oversight().writer_history(daemon.situation(), &op.cluster, now));

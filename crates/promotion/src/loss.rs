@@ -59,7 +59,7 @@ impl Loss {
         // "At least 0 bytes" would read as no loss.
         if bytes == 0 {
             return format!(
-                "the loss is unknown: {new} has everything up to the old writer's last known position, {position}, \
+                "commits may be lost: {new} has everything up to the old writer's last known position, {position}, \
                  but that is {age} old, and later commits are unknown"
             );
         }

@@ -56,6 +56,8 @@ fn the_advised_rejoin_asks_and_gives_the_standby_the_writers_data() {
     let execution = approve(&world);
     assert_eq!((output(&execution, "method"), hosts[1].kept().len()), ("copy", 1));
     assert_ne!(output(&execution, "only_there"), "", "the copy must not expire");
+    let saved = std::fs::read_to_string(hosts[1].kept()[0].join("postgresql.auto.conf")).unwrap();
+    assert!(saved.contains("primary_conninfo = ''"), "the saved data must follow no server");
     assert_follows(&servers[1], &servers[0]);
     until_protection(&world, "protected", true);
 }

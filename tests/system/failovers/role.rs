@@ -2,8 +2,8 @@
 
 use super::rejoin::{ON_RETURN, REGIONS, assert_follows, output, rejoin, rejoin_stage, start, start_when};
 use crate::common::postgres::Postgres;
-use crate::common::replicated::{has_succeeded, insert, names, orders, postgres, set};
-use crate::common::{PATIENCE, until};
+use crate::common::replicated::{Replicated, Setup, has_succeeded, insert, names, orders, postgres, set};
+use crate::common::{PATIENCE, ports, until};
 
 const SLOTS: &str = "SELECT slot_name FROM pg_replication_slots WHERE NOT temporary ORDER BY 1";
 
@@ -55,6 +55,28 @@ fn a_recovery_target_and_a_stale_login_do_not_keep_the_old_writer_from_following
     assert_follows(fra, ams);
     assert_eq!(fra.histories(), ams.histories());
     assert_eq!(ams.sql("SELECT application_name FROM pg_stat_replication"), "fra");
+}
+
+#[test]
+fn synchronous_replication_is_restored_at_the_writers_new_address() {
+    let [fra, mut ams] = postgres::<2>(&[]);
+    fra.sql("GRANT ALTER SYSTEM ON PARAMETER synchronous_standby_names TO pointsman; GRANT EXECUTE ON FUNCTION pg_reload_conf() TO pointsman");
+    set(&ams, "synchronous_standby_names", "*");
+    let world = Replicated::postgres(
+        &[&fra, &ams],
+        Setup { options: "without_synchronous_standby: commit", ..Setup::default() },
+    );
+    world.move_to_ams();
+    world.until_alert("lowered_durability");
+
+    let old = ams.place();
+    ams.shut_down();
+    ams.port = ports::free();
+    ams.add_settings(&[&format!("port = {}", ams.port)]);
+    ams.start();
+    world.reload(|text| text.replace(&old, &ams.place()));
+    let _standby = ams.standby("new");
+    until("the setting to be restored", PATIENCE * 2, || ams.sql("SHOW synchronous_standby_names") == "*");
 }
 
 #[test]

@@ -130,7 +130,8 @@ pub(super) async fn observed(agents: &Agents, op: &DatabaseOp, patience: Duratio
     // A survey gives each server a quarter of the time. A server that misses it may get a bar, so the limit is generous.
     let deadline = Clock.deadline(patience * 4);
     let call = task::inspection("roles", op, deadline);
-    let task = Task { agents, call: &call, op, deadline };
+    let task =
+        Task { agents, call: &call, op, deadline: Clock.deadline(patience.max(op.context.timeout) * 4) };
     let snapshot = match op.mysql {
         Some(_) => Box::pin(Survey::<mysql::Node>::open(task, |_| false)).await.snapshot().clone(),
         None if op.redis => Box::pin(Survey::<redis::Node>::open(task, |_| false)).await.snapshot().clone(),
@@ -143,21 +144,24 @@ pub(super) async fn observed(agents: &Agents, op: &DatabaseOp, patience: Duratio
 
 /// Reads the fence records of all servers, for a daemon whose own state may be older.
 pub(super) async fn remembered(agents: &Agents, op: &DatabaseOp, patience: Duration) -> Vec<Memory> {
-    let deadline = Clock.deadline(patience);
+    let deadline = Clock.deadline(patience.max(op.context.timeout * 3 / 2));
     let call = task::inspection("memory", op, deadline);
     let task = Task { agents, call: &call, op, deadline };
+    let login = patience.max(op.context.timeout);
     let mut memories = match op.mysql {
-        Some(_) => join_all((0..op.nodes.len()).map(|id| memory::<mysql::Node>(task, id))).await,
-        None if op.redis => join_all((0..op.nodes.len()).map(|id| memory::<redis::Node>(task, id))).await,
-        None => join_all((0..op.nodes.len()).map(|id| memory::<postgres::Node>(task, id))).await,
+        Some(_) => join_all((0..op.nodes.len()).map(|id| memory::<mysql::Node>(task, id, login))).await,
+        None if op.redis => {
+            join_all((0..op.nodes.len()).map(|id| memory::<redis::Node>(task, id, login))).await
+        }
+        None => join_all((0..op.nodes.len()).map(|id| memory::<postgres::Node>(task, id, login))).await,
     };
     memories.sort_by(|one, other| one.region.cmp(&other.region));
     memories
 }
 
-async fn memory<S: Server>(task: Task<'_>, id: usize) -> Memory {
+async fn memory<S: Server>(task: Task<'_>, id: usize, login: Duration) -> Memory {
     let spec = &task.op.nodes[id];
-    let record = async { S::open(task, spec, task.deadline.left()).await?.record(task).await };
+    let record = async { S::open(task, spec, login).await?.record(task).await };
     let fence = |record: promotion::Record| Fence {
         token: record.token,
         writer: (!record.is_fence()).then_some(record.region),

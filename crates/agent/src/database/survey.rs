@@ -252,8 +252,7 @@ impl<S: Server> Slot<S> {
         let node = &task.op.nodes[id];
         let has_failed = node.region != task.op.region && task.op.refusing.contains(&node.target.address);
         let is_silent = has_failed || self.seen.as_ref().is_err_and(|failure| failure.class == Class::Silent);
-        let budget =
-            if is_silent { budget } else { task.or_distant(budget).min(budget.max(task.call.timeout / 4)) };
+        let budget = if is_silent { budget } else { task.or_distant(budget).min(budget.max(task.share())) };
         for tries in 1.. {
             let NoAnswer { failure, soon } = match S::open(task, node, budget).await {
                 Ok(session) => return self.session = Some(session),
@@ -277,7 +276,7 @@ impl<S: Server> Slot<S> {
         for is_last in [false, true] {
             let Some(session) = &mut self.session else { return };
             // A server that hangs must not use up the attempt's time.
-            let within = task.deadline.within((task.call.timeout / 4).min(task.or_distant(PATIENCE_MAX)));
+            let within = task.deadline.within(task.share().min(task.or_distant(PATIENCE_MAX)));
             match session.read_state(Task { deadline: within, ..task }).await {
                 Ok((mut state, pulse)) => {
                     if let Ok(seen) = &mut self.seen {

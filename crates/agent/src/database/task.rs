@@ -40,6 +40,11 @@ impl<'a> Task<'a> {
         limit.max(self.op.context.timeout * 3 / 2)
     }
 
+    /// The most time that one step at one server may take of the attempt.
+    pub fn share(self) -> Duration {
+        (self.call.timeout / 4).max(self.op.context.timeout)
+    }
+
     /// The deadline of a standby that begins to catch up now.
     pub fn catch_up(self) -> Deadline {
         self.deadline.within(CATCH_UP_MAX.min(self.call.timeout / PROMOTION_SHARE))

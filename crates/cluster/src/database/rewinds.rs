@@ -42,6 +42,8 @@ struct End {
     name: String,
     started: u64,
     is_primary: bool,
+    /// This process was a standby before, so it has never resumed an older state of its timeline.
+    was_promoted: bool,
     timeline: u32,
     position: u64,
     /// The last position on this timeline that is known to be the end of a record.
@@ -57,13 +59,16 @@ impl End {
     fn of(facts: &DatabaseFacts, before: Option<&Self>, at: Timestamp) -> Self {
         // A crash may lose what was not flushed, and no standby has that.
         let position = facts.received.saturating_sub(facts.unflushed);
-        let before = before.filter(|it| it.is_primary && it.started == facts.started);
+        let before = before.filter(|it| it.started == facts.started);
+        let was_promoted = before.is_some_and(|it| it.was_promoted || !it.is_primary);
+        let before = before.filter(|it| it.is_primary);
         Self {
             at,
             system: facts.system,
             name: facts.name.clone(),
             started: facts.started,
             is_primary: !facts.standby,
+            was_promoted,
             timeline: facts.timeline,
             position,
             boundary: if position.is_multiple_of(PAGE) {
@@ -83,8 +88,11 @@ impl End {
         let resumed_at = now.resumed_at.filter(|_| now.started != self.started);
         let is_shorter = now.received < self.position || resumed_at.is_some_and(|at| at < self.boundary);
         // MySQL's timeline is also 0 if its record has become unreadable, but that takes a transaction on a writer.
-        let knows_timeline = now.timeline > 0 || now.fenced || now.received == self.position;
-        now.timeline <= self.timeline && (is_shorter || (knows_timeline && now.timeline < self.timeline))
+        let may_be_older = match has_wal(now) {
+            true => now.started != self.started,
+            false => now.timeline > 0 || now.fenced || now.received == self.position,
+        };
+        now.timeline <= self.timeline && (is_shorter || (may_be_older && now.timeline < self.timeline))
     }
 }
 
@@ -140,7 +148,10 @@ impl Rewinds {
             end.holders = self.holders(servers, (server, facts));
             if end.is_primary {
                 end.unaffected = self.watch_primary(servers, (server, facts), &answers);
-                self.find_standbys_ahead(servers, (server, facts), &answers);
+                // Patroni gives a returning leader the timeline number of its successor. The fence records show that.
+                if !end.was_promoted {
+                    self.find_standbys_ahead(servers, (server, facts), &answers);
+                }
                 self.find_reused_gtids(servers, (server, facts), &end.holders);
             }
             ends.push((server.clone(), end));

@@ -243,6 +243,7 @@ impl Daemon {
                         let lost_writer = self.situation().lost_writer(&call, now.mono);
                         match call.op.inner_mut() {
                             Op::Database(op) => {
+                                self.oversight.readdress(op);
                                 self.positions.inform(op);
                                 self.positions.add_context(&self.setup.config, op);
                                 op.context.closed_regions =

@@ -6,7 +6,13 @@ use crate::positions::Positions;
 
 impl Replication<'_> {
     /// `has_moved`: a promotion is on record. Before that, slots on a standby are the operator's own.
-    pub(super) fn differences(self, positions: &Positions, has_moved: bool) -> Vec<Problem> {
+    /// `is_alerting`: diverged standbys are reported already. One that stops answering has not been repaired.
+    pub(super) fn differences(
+        self,
+        positions: &Positions,
+        has_moved: bool,
+        is_alerting: bool,
+    ) -> Vec<Problem> {
         let Some(writer) = self.only_writer() else { return Vec::new() };
         let standbys = || {
             self.views
@@ -16,8 +22,12 @@ impl Replication<'_> {
         };
         let mut problems = Vec::new();
 
-        let diverged: Vec<usize> =
-            standbys().map(|(at, _)| at).filter(|at| self.has_diverged(positions, *at, writer)).collect();
+        let diverged: Vec<usize> = (0..self.views.len())
+            .filter(|at| {
+                facts(&self.views[*at]).map_or(is_alerting, |it| it.standby)
+                    && self.has_diverged(positions, *at, writer)
+            })
+            .collect();
         problems.extend((!diverged.is_empty()).then_some(Problem::DivergedStandbys(diverged)));
 
         let own =

@@ -101,6 +101,21 @@ impl Oversight {
         op.promoted = self.history.last(engine, &op.cluster).and_then(|last| last.token);
     }
 
+    /// Directs the restoration of synchronous replication to the writer, if its address has changed. A fence keeps its
+    /// address, because the replaced server may still run there.
+    pub(crate) fn readdress(&self, op: &mut DatabaseOp) {
+        let restores = op.owed.as_mut().and_then(|owed| owed.restores.as_mut());
+        let Some(((server, _), database)) = restores.zip(self.databases.get(&op.cluster)) else { return };
+        let nodes = &database.scope.op.nodes;
+        let Some(writer) = database.replication().only_writer().map(|at| &nodes[at]) else { return };
+        let is_in_region =
+            op.nodes.iter().any(|it| it.target.address == *server && it.region == writer.region);
+        if is_in_region && nodes.iter().all(|it| it.target.address != *server) {
+            server.clone_from(&writer.target.address);
+            op.nodes.clone_from(nodes);
+        }
+    }
+
     /// Drops the recorded promotions that the databases do not confirm.
     pub(crate) fn adopt_promotions(&mut self, engine: &Engine, found: &[Memory]) {
         for cluster in self.databases.keys() {
@@ -137,7 +152,12 @@ impl Oversight {
         let lowered = situation.engine.restoration(&op.cluster).map(|(_, server)| server);
         KnownRoles {
             stranded,
-            commits_alone: op.nodes.iter().position(|node| Some(&node.target.address) == lowered),
+            commits_alone: lowered.and_then(|server| {
+                op.nodes
+                    .iter()
+                    .position(|node| node.target.address == *server)
+                    .or_else(|| database.replication().only_writer())
+            }),
             servers: servers.collect(),
             successor: last.map(|last| database.successor(last)),
             routes: situation.routes(database),
@@ -318,7 +338,12 @@ impl Oversight {
             assessment.problems.push(Problem::CrashingWriter);
         }
         let has_moved = self.history.stored(cluster).is_some();
-        assessment.problems.extend(database.replication().differences(situation.positions, has_moved));
+        let is_alerting = database.alerts.is_present(AlertKind::DivergedStandbys);
+        assessment.problems.extend(database.replication().differences(
+            situation.positions,
+            has_moved,
+            is_alerting,
+        ));
         let grace = AlertKind::ALL
             .map(|kind| (kind, self.grace(situation.setup, situation.engine, triggers, database, kind)));
         Some(Review { assessment, grace })

@@ -3,7 +3,7 @@
 use pointsman_cluster::GtidSet;
 use pointsman_config::LagUnit;
 use pointsman_io::Deadline;
-use pointsman_io::mysql::{MysqlFailure, ServerRole};
+use pointsman_io::mysql::{MysqlFailure, Product, ServerRole};
 use pointsman_promotion::{Notes, Stage, amount};
 use pointsman_workflow::{Outcome, Retry};
 
@@ -60,7 +60,17 @@ pub(super) async fn replay(
         };
         if !source.applies {
             let why = source.trouble().unwrap_or_default();
-            return Err(not_applied(format!("{lacks}: {why}; START REPLICA there."), Retry::Backoff));
+            let discards = state.product == Product::Mariadb
+                && !source.started
+                && state.executed.lacks(&state.received) > 0;
+            let fix = match discards {
+                true => {
+                    "if the writer is lost, copy the relay log first: it has these transactions, and the required START \
+                         REPLICA discards it"
+                }
+                false => "START REPLICA there",
+            };
+            return Err(not_applied(format!("{lacks}: {why}; {fix}."), Retry::Backoff));
         }
         let trouble = source.trouble().map_or(String::new(), |why| format!(": {why}"));
         if !pause(until).await {

@@ -13,6 +13,12 @@ use crate::database::task::{Task, pause};
 /// How long a replica may take to connect after it was repointed. Clients wait meanwhile.
 const CONNECTS_WITHIN: Duration = Duration::from_secs(2);
 
+/// MySQL keeps the value, because a replica that restarts with the source side on stops applying.
+async fn set(node: &mut Node, task: Task<'_>, statement: &str) -> Result<(), MysqlFailure> {
+    let scope = if node.state.product == Product::Mysql { "PERSIST" } else { "GLOBAL" };
+    node.sql(task, &statement.replacen("GLOBAL", scope, 1)).await.map(drop)
+}
+
 /// Enables semi-synchronous replication on the writer. Without a replica that would stop its commits, so it is then left
 /// to the call that makes one follow.
 pub(super) async fn assume(node: &mut Node, task: Task<'_>, expects_replica: bool) -> Option<String> {
@@ -28,7 +34,7 @@ pub(super) async fn assume(node: &mut Node, task: Task<'_>, expects_replica: boo
         own = node.semi_sync(task).await.ok()?;
     }
     for statement in own.as_writer(wanted) {
-        if let Err(error) = node.sql(task, &statement).await {
+        if let Err(error) = set(node, task, &statement).await {
             return Some(format!("{name} lacks the semi-synchronous settings: {error}"));
         }
     }
@@ -40,7 +46,7 @@ pub(super) async fn give_up(node: &mut Node, task: Task<'_>) {
     let Ok(own) = node.semi_sync(task).await else { return };
     let was_writer = own.is_enabled() || node.role() != ServerRole::Replica;
     for statement in own.as_replica().iter().filter(|_| was_writer && task.op.context.semi_sync.is_some()) {
-        if let Err(error) = node.sql(task, statement).await {
+        if let Err(error) = set(node, task, statement).await {
             pointsman_log::warn!(region = node.region(), %error, "semi-synchronous replication cannot be changed");
         }
     }

@@ -62,7 +62,7 @@ pub(super) async fn log_in(node: &Node, task: Task<'_>, role: &str) -> Result<Se
     let target = &node.spec.target;
     let application = &task.op.application;
     let password = application.proof.as_ref().filter(|(proof, _)| proof == role);
-    let mut contact = Contact::new(task.deadline.left().min(LOGIN_TIME_MAX));
+    let mut contact = Contact::new(task.deadline.left().min(task.or_distant(LOGIN_TIME_MAX)));
     let login = Login {
         address: &target.address,
         // A host name with several addresses must not lead to another server now.

@@ -190,7 +190,7 @@ async fn confirm(
             Err(error) => {
                 last = error.to_string();
                 // The session may be gone, and the lock with it.
-                if let Ok(again) = Node::connect(task, &target.spec, OPEN_TIME_MAX).await {
+                if let Ok(again) = Node::connect(task, &target.spec, task.or_distant(OPEN_TIME_MAX)).await {
                     match again.take_lock(task).await {
                         Ok(()) => *target = again,
                         Err(stale @ Outcome::Stale { .. }) => return Err(stale),

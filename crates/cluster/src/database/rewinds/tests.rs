@@ -117,6 +117,8 @@ fn gtids_can_be_compared_until_the_writer_reuses_them() {
 fn a_standby_that_is_ahead_shows_a_rewind_from_before_the_first_probe() {
     let round = [writer(500), standby(900)];
     assert_eq!(Site::after("wa", &[&round, &round]).diverged(), "a");
+    // Two promotions have used one timeline number.
+    assert_eq!(Site::after("wa", &[&[standby(400), writer(900)], &round, &round]).diverged(), "");
     // The standby was merely probed later.
     assert_eq!(Site::after("wa", &[&round, &[writer(900), standby(950)]]).diverged(), "");
 }

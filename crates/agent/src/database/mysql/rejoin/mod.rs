@@ -72,7 +72,7 @@ pub(crate) async fn ready(agents: &Agents, op: &RejoinOp, deadline: Deadline) ->
         && let Err(outcome) = attempt.check_copy(other).await
     {
         found
-            .push(Finding::advice(format!("the server can be repointed, but not copied: {}", text(outcome))));
+            .push(Finding::advice(format!("a rejoin may fail, and cannot copy the data: {}", text(outcome))));
     }
     found
 }

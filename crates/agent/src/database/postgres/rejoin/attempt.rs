@@ -217,6 +217,10 @@ impl<'a> Attempt<'a> {
         let inventory = [plan.inventory(), self.inventory.clone()].concat();
         let compared_with = self.survey.snapshot().state(self.writer).and_then(|state| state.promotion());
         let note = Note { inventory, compared_with, ..Note::default() };
+        // A diverged standby still has its source, whose log would overwrite the saved data.
+        if self.task.op.have_diverged(self.id, self.writer) {
+            replace::detach(&self.host.data).map_err(failed)?;
+        }
         self.directory().install(new, self.terms.execution(), &note).map_err(failed)?;
         self.directory()
             .note_rebuilt(self.terms.execution(), self.task.op, (self.id, self.writer))
