@@ -21,6 +21,7 @@ pub fn list(cluster: &Cluster, region: usize) -> Vec<PathBuf> {
 /// have the lost commits of that server, which no longer has them itself. Returns their rows.
 pub fn take(cluster: &Cluster, history: &mut History, region: usize) -> Result<BTreeSet<u64>, Flag> {
     let mut rows = std::mem::take(&mut history.dumped);
+    let was_dumped = !rows.is_empty();
     for path in &list(cluster, region) {
         if is_named(cluster, path) {
             let server = start(cluster, region, path);
@@ -28,6 +29,9 @@ pub fn take(cluster: &Cluster, history: &mut History, region: usize) -> Result<B
             match server.as_ref().map(Server::rows).transpose() {
                 Err(_) if history.kept_upstream.is_some() => {
                     history.events.insert("kept: overwritten by a source under Patroni".to_owned());
+                }
+                Err(_) if was_dumped => {
+                    drop(history.events.insert("kept: unreadable, as announced".to_owned()))
                 }
                 read => rows.extend(read.map_err(unreadable)?.unwrap_or_default()),
             }

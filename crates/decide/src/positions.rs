@@ -170,3 +170,11 @@ impl Positions {
             config.clusters.get(&op.cluster).map(|it| it.schedule.timeout).unwrap_or_default();
     }
 }
+
+#[cfg(test)]
+impl Positions {
+    pub fn with_log(cluster: &str, log: WriterLog) -> Self {
+        let known = Known { log, rewinds: Rewinds::default(), durability: Durability::default() };
+        Self { known: [(cluster.to_owned(), known)].into(), kept: BTreeMap::new() }
+    }
+}

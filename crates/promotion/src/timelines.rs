@@ -62,11 +62,14 @@ impl Timelines {
         // The file in which a timeline ends is copied to the next timeline, and only the copy is certain to be kept.
         let ancestor = self.ancestors.iter().find(|(_, ends)| ends / segment_size > number);
         let timeline = ancestor.map_or(self.current, |(timeline, _)| *timeline);
-        let per_name = (1 << 32) / segment_size;
-        (
-            format!("{timeline:08X}{:08X}{:08X}", number / per_name, number % per_name),
-            end - number * segment_size,
-        )
+        (file_name(timeline, number, segment_size), end - number * segment_size)
+    }
+
+    /// The first log file of each ancestor that began at `end` or later. A standby at `end` streams the previous
+    /// timeline from it, but a second promotion within the file renames it.
+    pub fn first_files_from(&self, end: u64, segment_size: u64) -> Vec<String> {
+        let later = self.ancestors.windows(2).filter(|pair| pair[0].1 >= end);
+        later.map(|pair| file_name(pair[1].0, pair[0].1 / segment_size, segment_size)).collect()
     }
 
     /// The name and content of the history file of each timeline after `known`.
@@ -78,6 +81,11 @@ impl Timelines {
         };
         numbers.enumerate().filter(|(_, timeline)| *timeline > known).filter_map(file).collect()
     }
+}
+
+fn file_name(timeline: u32, number: u64, segment_size: u64) -> String {
+    let per_name = (1 << 32) / segment_size;
+    format!("{timeline:08X}{:08X}{:08X}", number / per_name, number % per_name)
 }
 
 #[cfg(test)]

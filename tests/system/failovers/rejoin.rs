@@ -501,7 +501,10 @@ fn a_timeline_with_the_same_number_and_history_file_is_not_taken_for_the_writers
 #[test]
 fn a_standby_whose_log_a_restored_writer_has_overwritten_is_not_restarted() {
     let mut servers = postgres::<2>(&["autovacuum = off"]);
-    let (world, _hosts) = start(&servers, &rejoin_stage("").replace("max_attempts: 60", "max_attempts: 2"));
+    let (mut world, _hosts) =
+        start(&servers, &rejoin_stage("").replace("max_attempts: 60", "max_attempts: 2"));
+    // The checks miss the restore, so only the agent can notice it.
+    world.daemon.stop();
     let [fra, ams] = &mut servers;
     let backup = fra.data().with_extension("backup");
     fra.shut_down();
@@ -519,6 +522,8 @@ fn a_standby_whose_log_a_restored_writer_has_overwritten_is_not_restarted() {
     until("the standby to get the other log", PATIENCE, || {
         ams.sql("SELECT pg_last_wal_receive_lsn() > pg_last_wal_replay_lsn()") == "t"
     });
+    world.daemon.start();
+    world.until_seen_as_writer(fra);
     let started = ams.sql("SELECT pg_postmaster_start_time()");
     let execution = rejoin(&world, "ams", "fra");
     assert!(execution.to_string().contains("does not continue its own"), "{execution:#}");

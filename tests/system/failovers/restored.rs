@@ -81,7 +81,9 @@ fn a_failover_asks_after_a_restart_and_never_reports_that_nothing_is_lost() {
     approve(&world);
     fra.start();
     until("the old writer to be fenced", PATIENCE, || obligations(&world.daemon).is_empty());
-    until("the loss to be reported", PATIENCE, || world.describe("report").contains("unknown number"));
+    until("the loss to be reported", PATIENCE, || {
+        world.messages().concat().contains("An unknown number of transactions of")
+    });
 }
 
 #[test]

@@ -2,7 +2,9 @@
 
 use super::rejoin::{ON_RETURN, REGIONS, assert_follows, output, rejoin, rejoin_stage, start, start_when};
 use crate::common::postgres::Postgres;
-use crate::common::replicated::{Replicated, Setup, has_succeeded, insert, names, orders, postgres, set};
+use crate::common::replicated::{
+    Replicated, Setup, disconnect, has_succeeded, insert, names, orders, postgres, set,
+};
 use crate::common::{PATIENCE, ports, until};
 
 const SLOTS: &str = "SELECT slot_name FROM pg_replication_slots WHERE NOT temporary ORDER BY 1";
@@ -77,6 +79,23 @@ fn synchronous_replication_is_restored_at_the_writers_new_address() {
     world.reload(|text| text.replace(&old, &ams.place()));
     let _standby = ams.standby("new");
     until("the setting to be restored", PATIENCE * 2, || ams.sql("SHOW synchronous_standby_names") == "*");
+}
+
+#[test]
+fn a_standby_that_has_missed_two_promotions_within_one_log_file_gets_a_copy() {
+    let mut servers = postgres::<2>(&["archive_mode = on", "archive_command = 'true'"]);
+    let (world, _hosts) = start(&servers, &rejoin_stage("lost_commits: save"));
+    let [fra, ams] = &mut servers;
+    disconnect(ams);
+    for _ in 0..2 {
+        fra.shut_down();
+        std::fs::write(fra.data().join("standby.signal"), "").unwrap();
+        fra.start();
+        fra.sql("SELECT pg_promote()");
+    }
+    world.until_seen_as_writer(fra);
+    assert_eq!(output(&rejoin(&world, "ams", "fra"), "method"), "copy");
+    assert_follows(ams, fra);
 }
 
 #[test]

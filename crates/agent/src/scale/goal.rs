@@ -159,7 +159,7 @@ mod tests {
         assert_eq!(plan(None, 100, &both), (vec![(3, Some(Kind::ScaledObject))], vec![]));
         assert_eq!(plan(Some(5), 100, &both[..1]).0, [(5, None)]);
         let (goals, notes) = plan(None, 100, &both[..1]);
-        assert!(goals.is_empty() && notes[0].is_about_access());
+        assert!(goals.is_empty() && notes[0].is_beyond_reach());
     }
 
     #[test]

@@ -321,10 +321,14 @@ mod tests {
             ("ab", vec![denied(), of(0)], None),
             ("ab", vec![silent(), silent()], None),
         ] {
-            let found = Replication { op: &op(regions), views: &views }.protection(None, false);
+            let found =
+                Replication { op: &op(regions), views: &views }.protection(&Positions::default(), false);
             assert_eq!(found.map(|it| it.reason), expected, "{regions}: {views:#?}");
         }
-        assert_eq!(Replication { op: &op("ab"), views: &[silent(), of(0)] }.protection(None, true), None);
+        assert_eq!(
+            Replication { op: &op("ab"), views: &[silent(), of(0)] }.protection(&Positions::default(), true),
+            None
+        );
     }
 
     #[test]
@@ -333,7 +337,8 @@ mod tests {
         for (seconds, reason) in [(10, None), (11, Some(Lagging))] {
             let mut log = WriterLog::new(0, 2, LogMark { position: END, at: Timestamp::UNIX_EPOCH });
             log.note(LogMark { position: END, at: Timestamp::UNIX_EPOCH + Duration::from_secs(seconds) });
-            let found = Replication { op: &op("ab"), views: &views }.protection(Some(&log), false);
+            let found = Replication { op: &op("ab"), views: &views }
+                .protection(&Positions::with_log(&op("ab").cluster, log), false);
             assert_eq!(found.unwrap().reason, reason);
         }
     }

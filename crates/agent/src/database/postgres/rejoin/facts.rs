@@ -171,5 +171,13 @@ pub(super) async fn lineage(
     };
     let own_digest = ring::digest::digest(&ring::digest::SHA256, &bytes);
     let own_digest: String = own_digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
-    Ok(if own_digest == digest { Lineage::Shared(kinship) } else { Lineage::Differs })
+    if own_digest != digest {
+        return Ok(Lineage::Differs);
+    }
+    for file in theirs.first_files_from(end, segment_size).iter().filter(|_| shared == end) {
+        if source.digest(file, 1).await?.is_none() {
+            return Ok(Lineage::Unknown);
+        }
+    }
+    Ok(Lineage::Shared(kinship))
 }
