@@ -88,7 +88,9 @@ fn a_standby_that_has_missed_two_promotions_within_one_log_file_gets_a_copy() {
     let [fra, ams] = &mut servers;
     disconnect(ams);
     for _ in 0..2 {
-        fra.shut_down();
+        // A clean shutdown would begin a new file.
+        fra.sql("CHECKPOINT");
+        fra.kill();
         std::fs::write(fra.data().join("standby.signal"), "").unwrap();
         fra.start();
         fra.sql("SELECT pg_promote()");
