@@ -176,6 +176,7 @@ fn every_order_is_tried_with_every_role() {
         (json!("adopt"), &["adopt"]),
         (json!({"adopt_copy": {"site": "x"}}), &["adopt"]),
         (json!("start_empty"), &["adopt"]),
+        (json!({"confirm_standby": {"cluster": "x", "server": "x"}}), &["resolve"]),
         (json!({"roll_without": {"site": "x"}}), &["adopt"]),
         (json!({"reset_updates": {"zone": "x"}}), &["reset_updates"]),
         (
