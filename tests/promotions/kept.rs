@@ -31,7 +31,7 @@ pub fn take(cluster: &Cluster, history: &mut History, region: usize) -> Result<B
                     history.events.insert("kept: overwritten by a source under Patroni".to_owned());
                 }
                 Err(_) if was_dumped => {
-                    drop(history.events.insert("kept: unreadable, as announced".to_owned()))
+                    history.events.insert("kept: unreadable, as announced".to_owned());
                 }
                 read => rows.extend(read.map_err(unreadable)?.unwrap_or_default()),
             }
