@@ -1,7 +1,7 @@
 //! The command line: subcommands, what they print, and their exit codes.
 
+mod account;
 mod agent;
-mod agent_test;
 mod api;
 mod args;
 mod backup;
@@ -49,6 +49,7 @@ mod status_pools;
 mod status_problems;
 mod status_tables;
 mod store;
+mod systemd;
 mod test;
 mod text;
 mod top;

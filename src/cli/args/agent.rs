@@ -3,7 +3,8 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use clap::Subcommand;
+use clap::{Args, Subcommand};
+use pointsman_scaffold::{AGENT_CERTIFICATE, AGENT_KEY, REJOIN_PASSWORD, REJOIN_USER};
 use pointsman_sys::LogFormat;
 
 #[derive(Subcommand, Debug)]
@@ -41,6 +42,10 @@ pub enum AgentCommand {
         #[arg(long, default_value = "auto")]
         log: LogFormat,
     },
+    /// Installs the agent that rejoins the database server on this host. It describes the running server in
+    /// `agent-NAME.yaml`, allows the agent to restart the server, and starts the agent as a service. Run it as root.
+    /// Relative paths of files start at the directory of the configuration.
+    Install(AgentInstallation),
     /// Removes a copy of old data that a rejoin has kept on this machine. `status` lists these copies, and says what exists
     /// only there. Refused while a server runs on the copy.
     Discard {
@@ -69,4 +74,34 @@ pub enum AgentCommand {
         #[arg(long, value_name = "COMMAND")]
         restart: Option<String>,
     },
+}
+
+#[derive(Args, Debug)]
+pub struct AgentInstallation {
+    /// The agent's name in the configuration.
+    pub name: String,
+    /// The server's address in the configuration; by default the only server at the host of the agent's `url`.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub member: Option<String>,
+    /// The server's data directory, if several servers run on this host.
+    #[arg(long, value_name = "DIRECTORY")]
+    pub data: Option<PathBuf>,
+    /// The server's systemd unit; by default the unit whose main process it is.
+    #[arg(long)]
+    pub unit: Option<String>,
+    /// The user that copies the writer's data on PostgreSQL and MySQL.
+    #[arg(long, value_name = "USER", default_value = REJOIN_USER)]
+    pub login: String,
+    /// The file with that user's password.
+    #[arg(long, value_name = "FILE", default_value = REJOIN_PASSWORD)]
+    pub password_file: PathBuf,
+    /// The agent's certificate, if its `url` has `https`.
+    #[arg(long, value_name = "FILE", default_value = AGENT_CERTIFICATE)]
+    pub certificate: PathBuf,
+    /// The key of that certificate.
+    #[arg(long, value_name = "FILE", default_value = AGENT_KEY)]
+    pub key: PathBuf,
+    /// Writes no unit and no polkit rule, and prints the command that runs the agent.
+    #[arg(long)]
+    pub no_service: bool,
 }

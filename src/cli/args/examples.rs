@@ -68,6 +68,7 @@ const EXAMPLES: &[&str] = &[
     "pointsman guard petstore-db eu-west --install --ask http://ns1.example.com:8053",
     "pointsman agent run --listen 127.0.0.1:8054 --token /etc/pointsman/token --state /var/lib/pointsman-agent",
     "pointsman agent run --bus /etc/pointsman/bus.yaml --state /var/lib/pointsman-agent",
+    "pointsman agent install db-eu-west_1",
     "pointsman agent discard /var/lib/postgresql/pointsman/saved-rejoin-12-k3fq.1",
     "pointsman agent test http://127.0.0.1:8054 --token /etc/pointsman/token",
     "pointsman keys list",

@@ -4,10 +4,14 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use pointsman_scaffold::{DatabaseServer, Domain, HttpUrl, Label, NameServer, RegionAnswer, System};
+use pointsman_scaffold::{
+    ChannelAnswer, DatabaseServer, Domain, FailbackTime, HttpUrl, Label, NameServer, RegionAnswer, System,
+    WitnessAnswer,
+};
 
 const SITES: &str = "Three sites";
 const DATABASE: &str = "Database";
+const MANAGED: &str = "Patroni and Sentinel";
 
 /// What `init` sets up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
@@ -47,13 +51,19 @@ pub struct InitArguments {
     /// The resolver for the daemon and `doctor`; by default those of the system.
     #[arg(long, value_name = "IP[:PORT]", value_parser = resolver)]
     pub resolver: Option<SocketAddr>,
+    /// Where notifications go: the URL of a webhook, such as Slack's, or an integration key of PagerDuty.
+    #[arg(long, value_name = "URL|KEY")]
+    pub channel: Option<ChannelAnswer>,
+    /// Where the status page and the metrics are served, without a login; by default 127.0.0.1:8053, or 0.0.0.0:8053 in a pod.
+    #[arg(long, value_name = "IP:PORT")]
+    pub http: Option<SocketAddr>,
     /// Contacts no server. A database then needs `--system`, and its writer must be in the first region.
     #[arg(long)]
     pub offline: bool,
-    /// A third site outside both regions, which votes and serves no DNS.
-    #[arg(long, value_name = "SITE", help_heading = SITES)]
-    pub witness: Option<Label>,
-    /// The members of the etcd cluster that the sites share.
+    /// A third site outside both regions, which votes and serves no DNS. Guards reach it at HOST, by default its name.
+    #[arg(long, value_name = "SITE[=HOST]", help_heading = SITES)]
+    pub witness: Option<WitnessAnswer>,
+    /// The members of the etcd cluster that the sites share. A single site needs one only for guards.
     #[arg(long, value_name = "URL", value_delimiter = ',', help_heading = SITES)]
     pub etcd: Vec<HttpUrl>,
     /// The CA certificates that verify etcd; by default those of the system.
@@ -80,9 +90,39 @@ pub struct InitArguments {
     /// Requires TLS, and verifies the database servers with these CA certificates.
     #[arg(long, value_name = "FILE", value_parser = absolute, help_heading = DATABASE)]
     pub database_ca: Option<PathBuf>,
+    /// The time in UTC at which the writer moves back to its present region after a failover, or `never`; by default 03:00.
+    #[arg(long, value_name = "HH:MM", help_heading = DATABASE)]
+    pub failback: Option<FailbackTime>,
+    /// Sets up no rejoin, agents or failback, so that you must make an old writer a standby yourself.
+    #[arg(long, conflicts_with = "failback", help_heading = DATABASE)]
+    pub no_rejoin: bool,
+    /// The port of Patroni's REST API; by default 8008.
+    #[arg(long, value_name = "PORT", conflicts_with = "offline", help_heading = MANAGED)]
+    pub patroni_port: Option<u16>,
+    /// The CA certificates of that API, if it has TLS.
+    #[arg(long, value_name = "FILE", value_parser = absolute, conflicts_with = "offline", help_heading = MANAGED)]
+    pub patroni_ca: Option<PathBuf>,
+    /// The user in Patroni's `restapi.authentication`.
+    #[arg(long, value_name = "USER", requires = "patroni_password_file", conflicts_with = "offline", help_heading = MANAGED)]
+    pub patroni_user: Option<String>,
+    /// The file with that user's password, which is copied.
+    #[arg(long, value_name = "FILE", requires = "patroni_user", help_heading = MANAGED)]
+    pub patroni_password_file: Option<PathBuf>,
+    /// A Sentinel. Give all of both regions; only those in the writer's region may monitor it.
+    #[arg(long = "sentinel", value_name = "REGION=HOST:PORT", conflicts_with = "offline", help_heading = MANAGED)]
+    pub sentinels: Vec<DatabaseServer>,
+    /// The file with the password of the Sentinels' default user, if their login differs from the servers'. It is not copied.
+    #[arg(long, value_name = "FILE", requires = "sentinels", help_heading = MANAGED)]
+    pub sentinel_password_file: Option<PathBuf>,
     /// The namespace that may declare names below `apps.ZONE`; by default `default`.
     #[arg(long, help_heading = "Kubernetes")]
     pub namespace: Option<Label>,
+}
+
+impl InitArguments {
+    pub fn names_patroni(&self) -> bool {
+        self.patroni_port.is_some() || self.patroni_ca.is_some() || self.patroni_user.is_some()
+    }
 }
 
 /// In the configuration, a relative path would start at another directory.

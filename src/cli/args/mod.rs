@@ -26,7 +26,7 @@ mod channel;
 mod workflow;
 
 pub use self::database::DatabaseCommand;
-pub use agent::AgentCommand;
+pub use agent::{AgentCommand, AgentInstallation};
 pub use api::{AccessArguments, ApiCommand, TokenArguments};
 pub use change::{CheckArguments, CheckFailOn, DiffArguments, FailOn, ReloadArguments};
 pub use channel::ChannelCommand;

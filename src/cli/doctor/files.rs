@@ -14,7 +14,7 @@ use pointsman_sys::ConfigFiles;
 use rustix::fs::{Access, AtFlags, access, accessat};
 use rustix::io::Errno;
 
-use super::account::Account;
+use crate::cli::account::Account;
 
 pub(super) fn examine(file: &Path, setup: &Setup, account: &Account) -> Vec<Diagnosis> {
     let secrets = setup.config.secrets.iter().filter_map(|secret| match secret {

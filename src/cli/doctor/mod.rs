@@ -1,6 +1,5 @@
 //! `doctor`: observes an installation. The crate `doctor` draws the conclusions.
 
-mod account;
 mod addresses;
 mod dates;
 mod files;
@@ -14,8 +13,8 @@ use pointsman_doctor::{Area, Diagnosis, Examination, Urgency, clocks, daemon, dn
 use pointsman_io::Clock;
 use tokio::runtime::Runtime;
 
-use self::account::Account;
 use self::installation::Installation;
+use super::account::Account;
 use super::args::{Common, DoctorArguments, Output};
 use super::exit::{Done, Exit};
 use super::text::{print, print_json};

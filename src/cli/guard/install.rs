@@ -1,21 +1,17 @@
 //! Installs and removes a guard while its server runs.
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt as _;
+use std::fs;
 use std::path::{Path, PathBuf, absolute};
 use std::time::Duration;
 use std::{env, io};
 
 use pointsman_agent::{GuardSettings, GuardedServer, Registration, ServerProcess, ServerProgram};
 use pointsman_base::show_span;
-use pointsman_config::Config;
-use pointsman_decide::view::Status;
 use pointsman_io::Clock;
 
-use super::systemctl::{property, systemctl};
-use super::units::{DIRECTORY, GuardUnit, STOP_TIMEOUT, is_plain};
-use crate::cli::args::{CONFIG, Common};
-use crate::cli::client;
+use super::units::{GuardUnit, STOP_TIMEOUT};
+use crate::cli::args::Common;
+use crate::cli::systemd::{DIRECTORY, is_main_process, is_plain, property, systemctl, unit_of, write_public};
 use crate::cli::text::complain;
 
 /// How long a guard may take to vouch for its server, in addition to the sites' lease.
@@ -29,18 +25,6 @@ pub(super) fn only_data_directory() -> Option<PathBuf> {
 
 fn only<T>(mut items: impl Iterator<Item = T>) -> Option<T> {
     items.next().filter(|_| items.next().is_none())
-}
-
-/// The package enables the daemon, which would take a site's name from the copied configuration at its next start.
-pub(super) fn ensure_no_second_site(common: &Common, config: &Config) -> Result<(), String> {
-    if common.config != Path::new(CONFIG) || property("pointsman.service", "UnitFileState")? != "enabled" {
-        return Ok(());
-    }
-    match client::get::<Status>(&common.local(), "/v1/status", &[]) {
-        Ok(status) if status.site == config.site.name || config.sites.contains(&status.site) => Ok(()),
-        _ => Err("at its next start, pointsman.service would run as a site on this host. Run `systemctl disable --now \
-                  pointsman`; or, if this host is a site, restart that service".to_owned()),
-    }
 }
 
 /// Returns the message for the operator. After a failure, the units are as they were.
@@ -107,10 +91,7 @@ pub(super) fn uninstall(cluster: &str, region: &str, name: &str) -> Result<Strin
 /// The unit and the user of the running server.
 fn find_server(server: &GuardedServer, named: Option<String>) -> Result<(String, String), String> {
     let named = named.map(|unit| property(&unit, "Id")).transpose()?;
-    let unit_of = |process: &ServerProcess| {
-        let group = process.control_group()?;
-        group.iter().filter_map(|it| it.to_str()).rfind(|it| it.ends_with(".service")).map(str::to_owned)
-    };
+
     let mut running = match server {
         GuardedServer::Postgres(data) => Vec::from_iter(ServerProcess::of_postgres(data)?),
         GuardedServer::Mysql(..) => ServerProgram::Mysql.servers().collect(),
@@ -120,7 +101,7 @@ fn find_server(server: &GuardedServer, named: Option<String>) -> Result<(String,
     }
     // A server that was started by hand may be in the unit of a login or of cron.
     running.retain(|process| match unit_of(process) {
-        Some(unit) if named.is_none() => property(&unit, "MainPID") == Ok(process.id().to_string()),
+        Some(unit) if named.is_none() => is_main_process(&unit, process),
         unit => unit.is_some() && unit == named,
     });
     let found = only(running.iter()).and_then(|process| unit_of(process).zip(process.user()));
@@ -162,7 +143,7 @@ async fn check(guard: &GuardSettings, own: &GuardUnit, server: &str) -> Result<(
     }
     match guard.sites_are_alone().await.into_iter().find_map(Result::err) {
         Some(why) => {
-            Err(format!("`--ask` {why}; set the site's `listen.http` to an address that this host reaches"))
+            Err(format!("`--ask` {why}; this host must reach the site's `listen.http` or `listen.api`"))
         }
         None => Ok(()),
     }
@@ -195,14 +176,7 @@ fn start(own: &GuardUnit, files: &[(PathBuf, String)]) -> Result<(), String> {
     withdraw(own)?;
     remove(own)?;
     for (path, text) in [(own.marker(), String::new())].iter().chain(files) {
-        let write = || {
-            path.parent().map_or(Ok(()), fs::create_dir_all)?;
-            fs::write(path, text)?;
-            fs::set_permissions(path, Permissions::from_mode(0o644))?;
-            // After a power cut, a server without its drop-in would start although it was replaced.
-            fs::File::open(path)?.sync_all()
-        };
-        write().map_err(|why| format!("cannot write {}: {why}; run this command as root", path.display()))?;
+        write_public(path, text)?;
     }
     systemctl(&["daemon-reload"])?;
     systemctl(&["enable", "--now", "--no-block", &own.name()]).map(drop)

@@ -2,7 +2,7 @@
 
 mod install;
 mod service;
-mod systemctl;
+
 mod units;
 
 use std::path::PathBuf;
@@ -72,7 +72,7 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
     let mut guard =
         GuardSettings { store, cluster, region, name, server, lease, stops_within, sites, sites_ca: ask_ca };
     if arguments.install {
-        install::ensure_no_second_site(common, &config).map_err(no)?;
+        super::systemd::ensure_no_second_site(common, &config).map_err(no)?;
         with_watchdog(&guard, units::WATCHDOG).map_err(no)?;
         let done = runtime.block_on(install::install(common, &guard, unit)).map_err(no)?;
         print_message(common.output, &done);

@@ -9,8 +9,8 @@ use pointsman_agent::{Reach, Supervisor};
 use pointsman_log::info;
 use pointsman_sys::Systemd;
 
-use super::systemctl::property;
 use super::units::{MARKER, STOP_TIMEOUT};
+use crate::cli::systemd::property;
 
 pub(super) struct Service {
     systemd: Systemd,

@@ -3,13 +3,14 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::cli::systemd::{DIRECTORY, is_plain, quoted};
+
 pub(super) const WATCHDOG: Duration = Duration::from_secs(3);
 /// Takes the place of the watchdog while the guard stops.
 pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// A file in the guard's runtime directory. It exists only while etcd is known to have no record of the guard, so a
 /// reboot errs on the safe side.
 pub(super) const MARKER: &str = "withdrawn";
-pub(super) const DIRECTORY: &str = "/etc/systemd/system";
 
 /// The name of a guard's service, without the suffix.
 pub(super) struct GuardUnit(String);
@@ -52,20 +53,6 @@ impl GuardUnit {
     pub(super) fn drop_in(&self) -> String {
         format!(include_str!("server.conf"), guard = self.name())
     }
-}
-
-/// Whether a character means nothing to systemd or the shell.
-pub(super) fn is_plain(c: char) -> bool {
-    c.is_ascii_alphanumeric() || "-_.".contains(c)
-}
-
-/// A word of a command line, as in systemd.service(5).
-fn quoted(word: &str) -> String {
-    if word.chars().all(|c| is_plain(c) || "/=:@".contains(c)) {
-        return word.to_owned();
-    }
-    let escapes = [('\\', r"\\"), ('"', "\\\""), ('\n', r"\n"), ('\r', r"\r"), ('%', "%%"), ('$', "$$")];
-    format!("\"{}\"", escapes.iter().fold(word.to_owned(), |word, (from, to)| word.replace(*from, to)))
 }
 
 #[cfg(test)]

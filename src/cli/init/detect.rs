@@ -15,19 +15,22 @@ use crate::cli::args::InitArguments;
 use crate::cli::exit::Exit;
 
 /// Time limit of each connection.
-const WAIT: Duration = Duration::from_secs(10);
+pub(super) const WAIT: Duration = Duration::from_secs(10);
 /// PostgreSQL answers this message with one letter, before any login.
 const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
 
 /// What each database server reports.
-pub(super) async fn servers(given: &InitArguments) -> Result<Vec<(DatabaseServer, Detected)>, Exit> {
+pub(super) async fn servers(
+    given: &InitArguments,
+    servers: &[DatabaseServer],
+) -> Result<Vec<(DatabaseServer, Detected)>, Exit> {
     let detector = Detector {
         net: Net::new(),
         user: given.login.as_deref(),
         password: given.password_file.clone().map(SecretRef::File),
         tls: given.database_ca.as_deref().map(|ca| TrustFiles::ca(Some(ca))),
     };
-    let each = given.databases.iter().map(async |server| {
+    let each = servers.iter().map(async |server| {
         let found = detector.inspect(server.address(), given.system).await;
         found.map(|found| (server.clone(), found)).map_err(|failure| {
             let fix = match failure.class {
@@ -41,6 +44,13 @@ pub(super) async fn servers(given: &InitArguments) -> Result<Vec<(DatabaseServer
         })
     });
     join_all(each).await.into_iter().collect()
+}
+
+/// What manages the servers. The options settle it, because Patroni shows only while it has a session.
+pub(super) fn manager(given: &InitArguments, found: &[(DatabaseServer, Detected)]) -> Option<Manager> {
+    let named = given.names_patroni().then_some(Manager::Patroni);
+    let named = named.or((!given.sentinels.is_empty()).then_some(Manager::Sentinel));
+    named.or_else(|| found.iter().find_map(|(_, it)| it.manager))
 }
 
 /// Runs each check once, and describes those that do not pass.
@@ -128,6 +138,7 @@ impl Detector<'_> {
             system: System::Postgres,
             is_writer: is(0),
             lineage: text(1).map(str::to_owned),
+            run_id: None,
             has_tls: is(2),
             manager: is(3).then_some(Manager::Patroni).or(is(4).then_some(Manager::CloudNativePg)),
         })
@@ -152,6 +163,7 @@ impl Detector<'_> {
             },
             is_writer: state.role() == mysql::ServerRole::Writer,
             lineage: None,
+            run_id: None,
             has_tls: self.tls.is_some(),
             manager: variable
                 .map(|name| if name == "wsrep_on" { Manager::Galera } else { Manager::GroupReplication }),
@@ -178,6 +190,7 @@ impl Detector<'_> {
             system: System::Redis,
             is_writer: info.text("role") == Some("master"),
             lineage: info.text("master_replid").map(str::to_owned),
+            run_id: info.text("run_id").map(str::to_owned),
             has_tls: self.tls.is_some(),
             manager: sentinel
                 .or((info.number("cluster_enabled") == Some(1)).then_some(Manager::RedisCluster)),

@@ -6,7 +6,7 @@ use std::io::{BufRead, Write};
 use std::str::FromStr;
 
 use clap::ValueEnum;
-use pointsman_scaffold::{PartialAnswers, RegionAnswer};
+use pointsman_scaffold::{Manager, PartialAnswers, RegionAnswer};
 use pointsman_workflow::quoted;
 
 use crate::cli::args::{InitArguments, Template};
@@ -88,6 +88,34 @@ impl<R: BufRead, W: Write> Interview<R, W> {
             }
             _ => {}
         }
+        if self.given.channel.is_none() {
+            let question = "Webhook URL or PagerDuty key for notifications (Enter for none)";
+            self.ask(question, |it, text| set_unless_empty(&mut it.channel, "--channel", text))?;
+        }
+        Ok(())
+    }
+
+    /// Asks what depends on the manager of the database servers.
+    pub(super) fn complete_for(&mut self, manager: Option<Manager>) -> Done {
+        match manager {
+            Some(Manager::Patroni) if self.given.patroni_user.is_none() => {
+                let question = "User of Patroni's REST API (Enter for none)";
+                self.ask(question, |it, text| {
+                    set_unless_empty(&mut it.patroni_user, "--patroni-user", text)
+                })?;
+                if self.given.patroni_user.is_some() {
+                    self.ask("File with that user's password", |it, text| {
+                        set(&mut it.patroni_password_file, "--patroni-password-file", &readable(text)?)
+                    })?;
+                }
+            }
+            Some(Manager::Sentinel) if self.given.sentinels.is_empty() => {
+                let question =
+                    "Sentinels of both regions (like eu-west=10.1.0.1:26379 eu-west=10.1.0.2:26379)";
+                self.ask(question, |it, text| add(&mut it.sentinels, "--sentinel", "", text))?;
+            }
+            _ => {}
+        }
         let _ = writeln!(self.output);
         Ok(())
     }
@@ -107,7 +135,7 @@ impl<R: BufRead, W: Write> Interview<R, W> {
             })?;
         }
         if self.given.name_servers.len() == 2 && self.given.witness.is_none() {
-            self.ask("Third site, which only votes (like lon1)", |it, text| {
+            self.ask("Third site, which only votes (like lon1=203.0.113.53)", |it, text| {
                 set(&mut it.witness, "--witness", text)
             })?;
         }
@@ -136,13 +164,15 @@ impl<R: BufRead, W: Write> Interview<R, W> {
             let question = "Existing database user, to find the writer (Enter for the administrator)";
             self.ask(question, |it, text| set_unless_empty(&mut it.login, "--login", text))?;
             self.ask("File with that user's password (Enter for none)", |it, text| {
-                let path = expand_home(text);
-                // The error does not repeat the answer, which may be the password itself.
-                if !path.is_empty() {
-                    File::open(&path).map_err(|why| format!("cannot open that file: {why}"))?;
+                if text.is_empty() {
+                    return Ok(Vec::new());
                 }
-                set_unless_empty(&mut it.password_file, "--password-file", &path)
+                set(&mut it.password_file, "--password-file", &readable(text)?)
             })?;
+        }
+        if self.given.failback.is_none() && !self.given.no_rejoin {
+            let question = "Time in UTC to move the writer back after a failover, or never (Enter for 03:00)";
+            self.ask(question, |it, text| set_unless_empty(&mut it.failback, "--failback", text))?;
         }
         Ok(())
     }
@@ -172,9 +202,11 @@ impl<R: BufRead, W: Write> Interview<R, W> {
 type Applied = Result<Vec<String>, String>;
 
 fn validate(given: &InitArguments) -> Result<(), String> {
-    let InitArguments { name, zone, regions, name_servers, witness, etcd, databases: servers, .. } = given;
+    let InitArguments {
+        name, zone, regions, name_servers, witness, etcd, databases: servers, sentinels, ..
+    } = given;
     let (name, zone, witness) = (name.as_ref(), zone.as_ref(), witness.as_ref());
-    let answers = PartialAnswers { name, zone, regions, name_servers, witness, etcd, servers };
+    let answers = PartialAnswers { name, zone, regions, name_servers, witness, etcd, servers, sentinels };
     answers.validate().map_err(|conflict| conflict.to_string())
 }
 
@@ -195,6 +227,13 @@ fn add<T: FromStr<Err = String>>(list: &mut Vec<T>, option: &str, prefix: &str, 
         words.extend([option.to_owned(), value]);
     }
     if words.is_empty() { Err("give at least one".to_owned()) } else { Ok(words) }
+}
+
+/// The error does not repeat the answer, which may be a password instead of its file.
+fn readable(answer: &str) -> Result<String, String> {
+    let path = expand_home(answer);
+    File::open(&path).map_err(|why| format!("cannot open that file: {why}"))?;
+    Ok(path)
 }
 
 /// No shell has seen an answer.
@@ -224,19 +263,23 @@ mod tests {
             "x:1 x:2",
             "x:1|y:1",
             "me",
-            "/nonexistent|\n",
+            "/nonexistent|",
+            "24:00|4:30",
+            "#ops|http://hook/",
+            "mars=s:1|eu=s:1\n",
         ];
         let typed = typed.join("\n").replace('|', "\n");
         let mut interview = Interview::new(typed.as_bytes(), Vec::new(), given);
         interview.complete().unwrap();
+        interview.complete_for(Some(Manager::Sentinel)).unwrap();
         assert_eq!(
             interview.answers_as_options(),
             "database --region eu=192.0.2.1 --region us=192.0.2.2 --name-server a=192.0.2.3@eu \
              --name-server b=192.0.2.4@us --witness c --etcd http://e:1 --database eu=x:1 --database eu=x:2 \
-             --database us=y:1 --login me"
+             --database us=y:1 --login me --failback 4:30 --channel http://hook/ --sentinel eu=s:1"
         );
         let given = interview.arguments();
-        super::super::answers(given).unwrap().1.validate(&given.databases).unwrap();
+        super::super::answers(given).unwrap().1.validate(&given.databases, &given.sentinels).unwrap();
     }
 
     #[test]

@@ -3,6 +3,9 @@
 mod detect;
 mod interview;
 mod new_files;
+mod patroni;
+mod secrets;
+mod sentinel;
 mod summary;
 
 use std::io::{IsTerminal as _, stderr, stdin};
@@ -11,6 +14,7 @@ use std::path::Path;
 
 use pointsman_scaffold::{
     ApplicationKind, Blueprint, CONFIGURATION, DaemonRunner, DatabaseServers, DnsListen, Etcd, InitAnswers,
+    Manager,
 };
 use pointsman_sys::ConfigFile;
 use pointsman_workflow::quoted;
@@ -29,7 +33,10 @@ pub(super) fn run(common: &Common, arguments: InitArguments) -> Done {
         return write(common, arguments);
     }
     let mut interview = Interview::new(stdin().lock(), stderr(), arguments);
-    let result = interview.complete().and_then(|()| write(common, interview.arguments().clone()));
+    let result = interview.complete().and_then(|()| {
+        interview.complete_for(manager(interview.arguments())?)?;
+        write(common, interview.arguments().clone())
+    });
     let answers = interview.answers_as_options();
     if result.is_err() && !answers.is_empty() {
         let command =
@@ -42,14 +49,23 @@ pub(super) fn run(common: &Common, arguments: InitArguments) -> Done {
     result
 }
 
+fn manager(given: &InitArguments) -> Result<Option<Manager>, Exit> {
+    if given.offline || given.template != Some(Template::Database) {
+        return Ok(None);
+    }
+    Ok(detect::manager(given, &runtime::new()?.block_on(detect::servers(given, &given.databases))?))
+}
+
 fn write(common: &Common, arguments: InitArguments) -> Done {
     let (template, answers) = answers(&arguments)?;
-    answers.validate(&arguments.databases).map_err(refused)?;
+    answers.validate(&arguments.databases, &arguments.sentinels).map_err(refused)?;
     let runtime = runtime::new()?;
     let application = match template {
         Template::Website => ApplicationKind::Website,
         Template::Kubernetes => ApplicationKind::Kubernetes { namespace: arguments.namespace.clone() },
-        Template::Database => ApplicationKind::Database(runtime.block_on(database(&arguments, &answers))?),
+        Template::Database => {
+            ApplicationKind::Database(runtime.block_on(database(&arguments, &answers))?.into())
+        }
     };
     let database = match &application {
         ApplicationKind::Database(it) if !arguments.offline => Some((it.system(), it.writer().clone())),
@@ -58,11 +74,12 @@ fn write(common: &Common, arguments: InitArguments) -> Done {
     let has_address = !arguments.offline
         && answers.name_servers.iter().any(|it| UdpSocket::bind((it.address(), 0)).is_ok());
     let listen = if has_address { DnsListen::PublicAddress } else { DnsListen::AllAddresses };
-    let blueprint = Blueprint::new(answers, application, listen).map_err(refused)?;
+    let directory = std::path::absolute(&arguments.to).unwrap_or_else(|_| arguments.to.clone());
+    let is_of_unit = directory.join(CONFIGURATION) == Path::new(CONFIG);
+    let runner = if is_of_unit { DaemonRunner::Systemd } else { DaemonRunner::Shell };
+    let blueprint = Blueprint::new(answers, application, listen, runner).map_err(refused)?;
 
-    let random = ring::rand::generate(&ring::rand::SystemRandom::new());
-    let files = blueprint
-        .files(random.map_err(|_| Exit::Missing("the system has no random numbers".to_owned()))?.expose());
+    let files = blueprint.files(&secrets::SystemSecrets).map_err(Exit::Missing)?;
     let written = NewFiles::create(&arguments.to, &files)?;
     let config = ConfigFile::read(&arguments.to.join(CONFIGURATION))?;
     let (setups, warnings) = check_sites::load(&config, None).map_err(|errors| {
@@ -76,9 +93,7 @@ fn write(common: &Common, arguments: InitArguments) -> Done {
     } else {
         runtime.block_on(detect::failing_checks(&setups[0].config))
     };
-    let directory = std::path::absolute(&arguments.to).unwrap_or(arguments.to);
-    let is_of_unit = directory.join(CONFIGURATION) == Path::new(CONFIG);
-    let steps = blueprint.steps(if is_of_unit { DaemonRunner::Systemd } else { DaemonRunner::Shell });
+    let steps = blueprint.steps(&files);
     let summary = Summary { directory, database, failing_checks, files, steps };
     match common.output {
         Output::Json => print_json(&summary.json()),
@@ -105,6 +120,10 @@ fn answers(given: &InitArguments) -> Result<(Template, InitAnswers), Exit> {
         ("--login", given.login.is_some()),
         ("--password-file", given.password_file.is_some()),
         ("--database-ca", given.database_ca.is_some()),
+        ("--failback", given.failback.is_some()),
+        ("--no-rejoin", given.no_rejoin),
+        ("each --patroni option", given.names_patroni()),
+        ("--sentinel", !given.sentinels.is_empty()),
     ];
     if let Some((option, _)) =
         of_database.iter().find(|(_, is_given)| *is_given && template != Template::Database)
@@ -129,6 +148,10 @@ fn answers(given: &InitArguments) -> Result<(Template, InitAnswers), Exit> {
             identity: given.etcd_cert.clone().zip(given.etcd_key.clone()),
         },
         resolver: given.resolver,
+        http: given.http,
+        channel: given.channel.clone(),
+        rejoins: !given.no_rejoin,
+        failback: given.failback.unwrap_or_default(),
     };
     Ok((template, answers))
 }
@@ -139,5 +162,21 @@ async fn database(given: &InitArguments, answers: &InitAnswers) -> Result<Databa
         return DatabaseServers::assumed(system, given.databases.clone(), answers.regions[0].name(), ca)
             .map_err(refused);
     }
-    DatabaseServers::detected(&detect::servers(given).await?, ca).map_err(refused)
+    let mut found = detect::servers(given, &given.databases).await?;
+    let (mut expected, mut patroni) = (None, None);
+    if detect::manager(given, &found) == Some(Manager::Patroni) {
+        let firsts = answers.regions.each_ref().map(|region| {
+            given.databases.iter().find(|it| it.region() == region.name()).expect("the answers are validated")
+        });
+        let (members, access) = patroni::survey(given, firsts).await?;
+        found = detect::servers(given, &members).await?;
+        (expected, patroni) = (Some(Manager::Patroni), Some(access));
+    }
+    if given.sentinels.is_empty() {
+        return Ok(DatabaseServers::detected(&found, expected, ca).map_err(refused)?.with_patroni(patroni));
+    }
+    let run_id = found.iter().filter(|(_, it)| it.is_writer).find_map(|(_, it)| it.run_id.as_deref());
+    let run_id = run_id.ok_or_else(|| refused("--sentinel needs a Redis primary in --database"))?;
+    let database = DatabaseServers::detected(&found, Some(Manager::Sentinel), ca).map_err(refused)?;
+    database.with_sentinels(sentinel::survey(given, run_id).await?).map_err(refused)
 }

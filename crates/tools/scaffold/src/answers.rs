@@ -3,7 +3,10 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use crate::values::{DatabaseServer, Domain, Host, HttpUrl, Label, NameServer, RegionAnswer};
+use crate::values::{
+    ChannelAnswer, DatabaseServer, Domain, FailbackTime, Host, HttpUrl, Label, NameServer, RegionAnswer,
+    WitnessAnswer,
+};
 
 /// The answers that all kinds of application need.
 #[derive(Debug)]
@@ -19,17 +22,25 @@ pub struct InitAnswers {
     /// The sites that serve DNS.
     pub name_servers: Vec<NameServer>,
     /// The site that only votes.
-    pub witness: Option<Label>,
-    /// The store of three sites.
+    pub witness: Option<WitnessAnswer>,
+    /// The store of three sites, and of guards.
     pub etcd: Etcd,
     /// `None`: the resolvers of the system.
     pub resolver: Option<SocketAddr>,
+    /// The address of the status page and the metrics; `None`: the default.
+    pub http: Option<SocketAddr>,
+    /// Where notifications go.
+    pub channel: Option<ChannelAnswer>,
+    /// With a database: whether an old writer becomes a standby automatically.
+    pub rejoins: bool,
+    /// When the writer then moves back.
+    pub failback: FailbackTime,
 }
 
 /// How sites reach etcd.
 #[derive(Debug)]
 pub struct Etcd {
-    /// Its members; none for a single site.
+    /// Its members; a single site needs none.
     pub endpoints: Vec<HttpUrl>,
     /// Trusted CA certificates.
     pub ca: Option<PathBuf>,
@@ -69,8 +80,7 @@ pub enum AnswerConflict {
     MajorityIn(Label),
     #[error("--etcd: three sites need an etcd cluster; give the URLs of its members")]
     EtcdMissing,
-    #[error("--etcd: a single site needs no etcd; leave it out, or give three sites")]
-    EtcdUnused,
+
     #[error("--database: {0} has no server; add --database {0}=HOST:PORT")]
     NoServerIn(Label),
     #[error("--witness: the Helm chart runs only sites that serve DNS; give a third --name-server")]
@@ -91,14 +101,14 @@ impl Names {
         let zone = match zone {
             Some(zone) if name.is_in(zone) => zone.clone(),
             Some(zone) => return Err(AnswerConflict::OutsideZone(name.clone(), zone.clone())),
-            None => match (name.parent(), name.label_count()) {
+            None => match (name.parent(), name.own_labels()) {
                 // The domain has other records, so it stays where it is.
-                (Some(domain), 3) => {
+                (Some(domain), 2) => {
                     let zone = domain.child("gtm");
                     let service = zone.child(name.first_label());
                     return (zone != *name).then_some(Self { zone, service }).ok_or_else(whole_domain);
                 }
-                (Some(zone), 4..) => zone,
+                (Some(zone), 3..) => zone,
                 _ => return Err(whole_domain()),
             },
         };
@@ -114,20 +124,25 @@ pub struct PartialAnswers<'a> {
     pub zone: Option<&'a Domain>,
     pub regions: &'a [RegionAnswer],
     pub name_servers: &'a [NameServer],
-    pub witness: Option<&'a Label>,
+    pub witness: Option<&'a WitnessAnswer>,
     pub etcd: &'a [HttpUrl],
     pub servers: &'a [DatabaseServer],
+    pub sentinels: &'a [DatabaseServer],
 }
 
 impl InitAnswers {
-    /// Checks the answers, with the database's servers if there are any.
+    /// Checks the answers, with the database's servers and Sentinels if there are any.
     ///
     /// # Errors
     /// The first conflict.
-    pub fn validate(&self, servers: &[DatabaseServer]) -> Result<(), AnswerConflict> {
+    pub fn validate(
+        &self,
+        servers: &[DatabaseServer],
+        sentinels: &[DatabaseServer],
+    ) -> Result<(), AnswerConflict> {
         let Self { name, zone, regions, name_servers, witness, etcd, .. } = self;
         let (name, zone, witness, etcd) = (Some(name), zone.as_ref(), witness.as_ref(), &etcd.endpoints);
-        PartialAnswers { name, zone, regions, name_servers, witness, etcd, servers }.validate()?;
+        PartialAnswers { name, zone, regions, name_servers, witness, etcd, servers, sentinels }.validate()?;
         if name_servers.is_empty() || self.sites().count() == 2 {
             return Err(AnswerConflict::SiteCount);
         }
@@ -145,7 +160,16 @@ impl InitAnswers {
     }
 
     pub(crate) fn sites(&self) -> impl Iterator<Item = &Label> {
-        self.name_servers.iter().map(|it| &it.site).chain(&self.witness)
+        self.name_servers.iter().map(|it| &it.site).chain(self.witness.iter().map(|it| &it.site))
+    }
+
+    /// Where guards reach each site.
+    pub(crate) fn site_hosts(&self) -> impl Iterator<Item = String> {
+        let witness = self
+            .witness
+            .iter()
+            .map(|it| it.host.as_ref().map_or_else(|| it.site.to_string(), Host::to_string));
+        self.name_servers.iter().map(|it| it.address.to_string()).chain(witness)
     }
 
     pub(crate) fn has_several_sites(&self) -> bool {
@@ -169,8 +193,11 @@ impl PartialAnswers<'_> {
             return Err(AnswerConflict::MixedFamilies);
         }
         self.validate_sites()?;
-        distinct("--database", self.servers.iter().map(|it| &it.address))?;
-        self.servers.iter().try_for_each(|server| self.known("--database", &server.region))
+        for (option, servers) in [("--database", self.servers), ("--sentinel", self.sentinels)] {
+            distinct(option, servers.iter().map(|it| &it.address))?;
+            servers.iter().try_for_each(|server| self.known(option, &server.region))?;
+        }
+        Ok(())
     }
 
     fn validate_names(&self) -> Result<(), AnswerConflict> {
@@ -192,12 +219,15 @@ impl PartialAnswers<'_> {
     fn validate_sites(&self) -> Result<(), AnswerConflict> {
         let sites = match (self.name_servers.len(), self.witness) {
             (0, _) => return Ok(()),
-            (1, None) if !self.etcd.is_empty() => return Err(AnswerConflict::EtcdUnused),
+
             (1, None) => 1,
             (2, _) | (3, None) => 3,
             _ => return Err(AnswerConflict::SiteCount),
         };
-        distinct("--name-server", self.name_servers.iter().map(|it| &it.site).chain(self.witness))?;
+        distinct(
+            "--name-server",
+            self.name_servers.iter().map(|it| &it.site).chain(self.witness.map(|it| &it.site)),
+        )?;
         distinct("--name-server", self.name_servers.iter().map(|it| it.address))?;
         distinct("--etcd", self.etcd.iter().map(|it| &it.0))?;
         let located = self.name_servers.iter().filter_map(|it| it.region.as_ref());

@@ -1,9 +1,16 @@
 //! An installation whose parts fit together.
 
+use pointsman_config::HostPort;
+
 use crate::answers::{AnswerConflict, InitAnswers, Names};
-use crate::database::DatabaseServers;
-use crate::values::{Domain, Label};
+use crate::database::{DatabaseServers, System};
+use crate::values::{DatabaseServer, Domain, Label};
 use crate::yaml::scalar;
+
+/// Where guards ask the sites.
+pub(crate) const API_PORT: u16 = 8443;
+/// The port of a host's first agent.
+const AGENT_PORT: u16 = 8055;
 
 /// What fails over.
 #[derive(Debug)]
@@ -11,7 +18,7 @@ pub enum ApplicationKind {
     /// Answers follow health.
     Website,
     /// A workflow moves the writer, then the clients.
-    Database(DatabaseServers),
+    Database(Box<DatabaseServers>),
     /// Each region is a cluster, and Pointsman runs in pods.
     Kubernetes {
         /// The namespace that may declare names; `None`: `default`.
@@ -28,6 +35,22 @@ pub enum DnsListen {
     AllAddresses,
 }
 
+/// What runs the daemon outside Kubernetes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum DaemonRunner {
+    /// The shipped unit, which reads /etc/pointsman.
+    Systemd,
+    /// The user's shell.
+    Shell,
+}
+
+/// The agent on the host of a database server.
+pub(crate) struct Agent<'a> {
+    pub name: String,
+    pub address: HostPort,
+    pub server: &'a DatabaseServer,
+}
+
 /// Everything that the files and steps are made from.
 #[derive(Debug)]
 pub struct Blueprint {
@@ -37,6 +60,7 @@ pub struct Blueprint {
     pub(crate) service: Domain,
     pub(crate) application: ApplicationKind,
     pub(crate) listen: DnsListen,
+    pub(crate) runner: DaemonRunner,
 }
 
 impl Blueprint {
@@ -48,6 +72,7 @@ impl Blueprint {
         mut answers: InitAnswers,
         application: ApplicationKind,
         listen: DnsListen,
+        runner: DaemonRunner,
     ) -> Result<Self, AnswerConflict> {
         let servers = match &application {
             ApplicationKind::Database(database) => {
@@ -59,9 +84,9 @@ impl Blueprint {
             }
             ApplicationKind::Kubernetes { .. } | ApplicationKind::Website => &[],
         };
-        answers.validate(servers)?;
+        answers.validate(servers, &[])?;
         let Names { zone, service } = answers.names()?;
-        Ok(Self { zone, service, answers, application, listen })
+        Ok(Self { zone, service, answers, application, listen, runner })
     }
 
     pub(crate) fn database(&self) -> Option<&DatabaseServers> {
@@ -69,6 +94,46 @@ impl Blueprint {
             ApplicationKind::Database(database) => Some(database),
             ApplicationKind::Website | ApplicationKind::Kubernetes { .. } => None,
         }
+    }
+
+    pub(crate) fn rejoins(&self) -> bool {
+        self.database().is_some() && self.answers.rejoins
+    }
+
+    /// The time of day at which the writer moves back.
+    pub(crate) fn failback(&self) -> Option<String> {
+        self.answers.failback.daily().filter(|_| self.rejoins())
+    }
+
+    pub(crate) fn has_agents(&self) -> bool {
+        self.rejoins() && self.database().is_some_and(|it| it.system != System::Redis)
+    }
+
+    pub(crate) fn agents(&self) -> Vec<Agent<'_>> {
+        let Some(database) = self.database().filter(|_| self.has_agents()) else { return Vec::new() };
+        // One agent rejoins a whole standby cluster.
+        let is_regional = database.patroni.is_some() && !database.spans_regions();
+        let mut agents: Vec<Agent<'_>> = Vec::new();
+        for server in &database.servers {
+            let earlier = agents.iter().filter(|it| it.server.region == server.region).count();
+            if !is_regional || earlier == 0 {
+                let host = server.address.host.clone();
+                let port = agents
+                    .iter()
+                    .rfind(|it| it.address.host == host)
+                    .map_or(AGENT_PORT, |it| it.address.port + 1);
+                // No region has `_` in its name, so a pattern for `eu` cannot match an agent of `eu-west`.
+                let name = format!("db-{}_{}", server.region, earlier + 1);
+                agents.push(Agent { name, address: HostPort { host, port }, server });
+            }
+        }
+        agents
+    }
+
+    pub(crate) fn has_guards(&self) -> bool {
+        self.runner == DaemonRunner::Systemd
+            && !self.answers.etcd.endpoints.is_empty()
+            && self.database().is_some_and(|it| it.system != System::Redis && !it.spans_regions())
     }
 
     pub(crate) fn is_in_pods(&self) -> bool {

@@ -5,15 +5,19 @@ use std::net::{IpAddr, SocketAddr};
 use pointsman_config::HostPort;
 
 use crate::answers::Etcd;
-use crate::blueprint::{ApplicationKind, Blueprint, DnsListen};
+use crate::blueprint::{API_PORT, Agent, ApplicationKind, Blueprint, DnsListen};
 use crate::database::{DatabaseServers, System};
-use crate::file_names::{PASSWORD, WORKFLOW};
+use crate::file_names::{
+    AGENT_CERTIFICATE, AGENT_TOKEN, API_CERTIFICATE, API_KEY, CHANNEL_SECRET, PASSWORD, REJOIN,
+    REJOIN_PASSWORD, WORKFLOW,
+};
+use crate::grants::REJOIN_USER;
 use crate::values::{Host, NameServer};
 use crate::yaml::{list, scalar};
 
 /// The name of the database in the configuration.
 pub(crate) const CLUSTER: &str = "db";
-/// The Kubernetes Secret that has a kubeconfig for each region.
+/// The Kubernetes Secret that has a kubeconfig for each region, and the channel's secret.
 pub(crate) const KUBECONFIGS: &str = "pointsman-clusters";
 
 const HEAD: &str = "\
@@ -23,7 +27,7 @@ mode: act                       # observe: only report · answer: also serve DNS
 reload_guard: {enforce: true, strict: true}   # refuses changes that are likely to hurt
 ";
 
-const CHANNELS: &str = "\
+const NO_CHANNEL: &str = "\
 # Add a channel, so that somebody is notified when a workflow needs an operator:
 # channels: {on-call: {slack: {url: {file: slack.url}}}}
 ";
@@ -46,8 +50,9 @@ pub(crate) fn write(plan: &Blueprint) -> String {
         &regions(plan),
         &application,
         &service(plan),
-        &workflows(plan),
-        CHANNELS,
+        &(workflows(plan) + &way_back(plan)),
+        &agents(plan),
+        &channels(plan),
     ];
     sections.into_iter().filter(|it| !it.is_empty()).collect::<Vec<_>>().join("\n")
 }
@@ -62,7 +67,7 @@ fn public_address(server: &NameServer) -> String {
 
 fn sites(plan: &Blueprint) -> String {
     if let [only] = &plan.answers.name_servers[..] {
-        return format!("site: {{name: {}}}\n", scalar(&only.site));
+        return format!("site: {{name: {}}}\n", scalar(&only.site)) + &store(&plan.answers.etcd);
     }
     let mut out =
         "# All sites use this file. A site has no vote on the loss of the region that it runs in.\nsites:\n"
@@ -80,13 +85,16 @@ fn sites(plan: &Blueprint) -> String {
     if let Some(witness) = &plan.answers.witness {
         out += &format!(
             "  {}: {{mode: observe, listen: {{dns: []}}}}   # the witness: it checks the regions and votes\n",
-            scalar(witness)
+            scalar(&witness.site)
         );
     }
     out + &store(&plan.answers.etcd)
 }
 
 fn store(etcd: &Etcd) -> String {
+    if etcd.endpoints.is_empty() {
+        return String::new();
+    }
     let mut out = format!(
         "store:\n  etcd:                         # one member at each site, with --auto-compaction-retention=1h\n    endpoints: {}\n",
         list(etcd.endpoints.iter().map(|url| url.0.as_str().trim_end_matches('/')))
@@ -117,8 +125,16 @@ fn dns(plan: &Blueprint) -> String {
     };
     let mut out = format!(
         "listen:\n  dns: {addresses}\n  http: {:<23} # status page and metrics, without a login\n",
-        scalar(http)
+        plan.answers.http.map_or_else(|| scalar(http), scalar)
     );
+    if plan.has_guards() {
+        let any = if plan.answers.site_hosts().any(|it| it.contains(':')) { "[::]" } else { "0.0.0.0" };
+        out += &format!(
+            "  api: {:<24} # for the guards; commands there need a credential\n",
+            scalar(format!("{any}:{API_PORT}"))
+        );
+        out += &format!("api: {{tls: {{certificate: {API_CERTIFICATE}, key: {API_KEY}}}}}\n");
+    }
     let mut options = Vec::from_iter(plan.answers.resolver.map(|it| format!("resolvers: [{}]", scalar(it))));
     options.push("missing_name: fail".to_owned());
     if plan.is_in_pods() {
@@ -182,12 +198,21 @@ fn cluster(plan: &Blueprint, database: &DatabaseServers) -> String {
     if let Some(ca) = database.ca.as_ref().map(|ca| scalar(ca.display())) {
         out += &if is_postgres { format!("      ca: {ca}\n") } else { format!("      tls: {{ca: {ca}}}\n") };
     }
+    if plan.has_agents() && !is_postgres {
+        out +=
+            &format!("      replication: {{user: {REJOIN_USER}, password: {{file: {REJOIN_PASSWORD}}}}}\n");
+    }
+    out.extend(database.patroni.iter().map(|it| it.yaml()));
+    out.extend(database.sentinels.iter().map(|it| it.yaml(&database.writer.region)));
     out += "      silent_means: no_quorum   # a writer that neither the sites nor its standbys hear starts the failover\n";
     out += "      crashing_writer: fail_over   # so does a writer that keeps crashing\n";
     if database.system != System::Redis {
         out += &format!(
             "      heartbeat: {{user: pointsman_heartbeat, password: {{file: {PASSWORD}}}}}   # or cannot commit\n"
         );
+    }
+    if database.spans_regions() {
+        return out;
     }
     out + "      unreachable_writer: ask   # if the old writer cannot be fenced, a promotion waits for approval\n"
 }
@@ -223,4 +248,47 @@ fn workflows(plan: &Blueprint) -> String {
         .regions_in_yaml()
         .map(|region| format!("      - {{region: {region}, turns: [no_quorum, unreachable], for: 10s}}\n"));
     format!("workflows:\n  - file: {WORKFLOW}\n    scope: own\n    when:\n{}", triggers.concat())
+}
+
+/// Continues the entry of the failover.
+fn way_back(plan: &Blueprint) -> String {
+    let [first, second] = plan.regions_in_yaml();
+    let mut out = String::new();
+    if let Some(time) = plan.failback() {
+        out += "    # The failback, in UTC. To keep the writer where it is, drain the other region.\n";
+        out += &format!(
+            "    schedule: {{from: {second}, to: {first}, if_writer_of: {CLUSTER}, at: \"{time}\"}}\n"
+        );
+    }
+    if plan.rejoins() {
+        out += &format!("  - file: {REJOIN}\n    when:\n");
+        // A guard keeps a replaced writer stopped.
+        let stopped = if plan.has_guards() { ", even_if_stopped: true" } else { "" };
+        for region in [first, second] {
+            out += &format!("      - {{region: {region}, returns: {CLUSTER}, for: 10s{stopped}}}\n");
+        }
+    }
+    out
+}
+
+fn agents(plan: &Blueprint) -> String {
+    if !plan.has_agents() {
+        return String::new();
+    }
+    let mut out = "agents:                         # they run the rejoin on the database hosts\n".to_owned();
+    for Agent { name, address, .. } in plan.agents() {
+        out += &format!(
+            "  {name}: {{url: \"https://{address}\", ca: {AGENT_CERTIFICATE}, token: {{file: {AGENT_TOKEN}}}}}\n"
+        );
+    }
+    out
+}
+
+fn channels(plan: &Blueprint) -> String {
+    let Some([kind, key]) = plan.answers.channel.as_ref().map(|it| it.keys) else {
+        return NO_CHANNEL.to_owned();
+    };
+    let directory =
+        if plan.is_in_pods() { format!("/etc/pointsman-secrets/{KUBECONFIGS}/") } else { String::new() };
+    format!("channels: {{on-call: {{{kind}: {{{key}: {{file: {directory}{CHANNEL_SECRET}}}}}}}}}\n")
 }

@@ -8,6 +8,8 @@ use pointsman_base::listed;
 use pointsman_config::HostPort;
 
 use crate::answers::AnswerConflict;
+use crate::patroni::PatroniAccess;
+use crate::sentinel::{MonitorSettings, SentinelGroups};
 use crate::values::{DatabaseServer, Label};
 
 /// A system whose writer a workflow can move.
@@ -63,20 +65,19 @@ pub enum Manager {
 
 impl Manager {
     fn advice(self) -> String {
-        let add = |name, key| {
-            format!(
-                "{name}. Run init with --offline and --system, and add `{key}` to the cluster before you start the daemon"
-            )
-        };
         let watch = |name, key| {
             format!(
                 "{name}, which needs no promotion. Run `init website`, and add a `{key}` cluster to each region's `quorum` layer"
             )
         };
         match self {
-            Self::Patroni => add("Patroni", "patroni"),
-            Self::CloudNativePg => add("CloudNativePG", "cloudnative_pg"),
-            Self::Sentinel => add("Sentinel", "sentinels"),
+            Self::Patroni => "Patroni. Name only servers of one database".to_owned(),
+            Self::CloudNativePg => {
+                "CloudNativePG. Run init with --offline, --system and --no-rejoin, and add \
+                `cloudnative_pg` to the cluster before you start the daemon"
+                    .to_owned()
+            }
+            Self::Sentinel => "Sentinel. Add --sentinel REGION=HOST:PORT for each Sentinel".to_owned(),
             Self::Galera => watch("Galera", "galera"),
             Self::GroupReplication => watch("Group Replication", "mysql_gr"),
             Self::RedisCluster => watch("Redis Cluster", "redis_cluster"),
@@ -93,6 +94,8 @@ pub struct Detected {
     pub is_writer: bool,
     /// An ID that all copies of a database share, if the system has one.
     pub lineage: Option<String>,
+    /// The ID by which Sentinel knows the process.
+    pub run_id: Option<String>,
     /// Whether the session was encrypted.
     pub has_tls: bool,
     /// What manages its role.
@@ -111,6 +114,16 @@ pub enum Unsupported {
     SeveralWriters(Vec<String>),
     #[error("--database: {0} is not a copy of the writer {1}; name a standby of that writer")]
     Unrelated(HostPort, HostPort),
+    #[error(
+        "--sentinel: {0} does not monitor the writer {1}; name the Sentinels that do, in the writer's region"
+    )]
+    Unmonitored(HostPort, HostPort),
+    #[error("--sentinel: none is in the writer's region {0}; add those that monitor the writer")]
+    NoSentinelIn(Label),
+    #[error(
+        "--sentinel: {0} monitors the writer from another region, and could undo a failover. Give each region a group that has a quorum alone. Then run SENTINEL REMOVE outside the writer's region, and SENTINEL RESET inside it"
+    )]
+    SpanningSentinels(HostPort),
 }
 
 /// A writer and its standbys.
@@ -121,15 +134,22 @@ pub struct DatabaseServers {
     pub(crate) writer: DatabaseServer,
     pub(crate) has_tls: bool,
     pub(crate) ca: Option<PathBuf>,
+    pub(crate) patroni: Option<PatroniAccess>,
+    pub(crate) sentinels: Option<SentinelGroups>,
 }
 
 impl DatabaseServers {
-    /// The database that the servers report.
+    /// The database that the servers report. `expected` is the manager whose settings the caller adds.
     ///
     /// # Errors
     /// They are not one writer with its standbys.
-    pub fn detected(found: &[(DatabaseServer, Detected)], ca: Option<PathBuf>) -> Result<Self, Unsupported> {
-        if let Some((server, manager)) = found.iter().find_map(|(server, it)| Some((server, it.manager?))) {
+    pub fn detected(
+        found: &[(DatabaseServer, Detected)],
+        expected: Option<Manager>,
+        ca: Option<PathBuf>,
+    ) -> Result<Self, Unsupported> {
+        let mut unexpected = found.iter().filter(|(_, it)| it.manager != expected);
+        if let Some((server, manager)) = unexpected.find_map(|(server, it)| Some((server, it.manager?))) {
             return Err(Unsupported::Managed(server.address.clone(), manager));
         }
         let writers: Vec<_> = found.iter().filter(|(_, it)| it.is_writer).collect();
@@ -153,7 +173,41 @@ impl DatabaseServers {
             writer: writer.clone(),
             has_tls: found.iter().all(|(_, it)| it.has_tls),
             ca,
+            patroni: None,
+            sentinels: None,
         })
+    }
+
+    /// The same servers under Patroni.
+    #[must_use]
+    pub fn with_patroni(self, patroni: Option<PatroniAccess>) -> Self {
+        Self { patroni, ..self }
+    }
+
+    /// The same servers with Sentinels, each of which may monitor the writer.
+    ///
+    /// # Errors
+    /// Those that monitor it are not exactly those of its region.
+    pub fn with_sentinels(
+        self,
+        found: Vec<(DatabaseServer, Option<MonitorSettings>)>,
+    ) -> Result<Self, Unsupported> {
+        let (mut sentinels, mut settings) = (Vec::new(), None);
+        for (sentinel, monitor) in found {
+            match (sentinel.region == self.writer.region, monitor) {
+                (true, None) => return Err(Unsupported::Unmonitored(sentinel.address, self.writer.address)),
+                (false, Some(_)) => return Err(Unsupported::SpanningSentinels(sentinel.address)),
+                (_, monitor) => settings = settings.or(monitor),
+            }
+            sentinels.push(sentinel);
+        }
+        let settings = settings.ok_or_else(|| Unsupported::NoSentinelIn(self.writer.region.clone()))?;
+        Ok(Self { sentinels: Some(SentinelGroups { sentinels, settings }), ..self })
+    }
+
+    /// Whether Patroni chooses the writer among both regions.
+    pub(crate) fn spans_regions(&self) -> bool {
+        self.patroni.as_ref().is_some_and(|it| it.spans_regions)
     }
 
     /// A database that was not contacted. Its writer is the first server in `region`.
@@ -168,7 +222,7 @@ impl DatabaseServers {
     ) -> Result<Self, AnswerConflict> {
         let writer = servers.iter().find(|it| it.region == *region).cloned();
         let writer = writer.ok_or_else(|| AnswerConflict::NoServerIn(region.clone()))?;
-        Ok(Self { system, servers, writer, has_tls: false, ca })
+        Ok(Self { system, servers, writer, has_tls: false, ca, patroni: None, sentinels: None })
     }
 
     /// What the servers are.

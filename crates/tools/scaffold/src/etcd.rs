@@ -17,10 +17,10 @@ const CLIENT_CERTIFICATES: &str = "ETCD_TRUSTED_CA_FILE=/etc/etcd/ca.pem\nETCD_C
 const OPEN: &str =
     "# Anyone who reaches these ports can redirect clients: admit only sites, members and database hosts.\n";
 
-/// The common settings, then a paragraph for each member. `None` if the URLs cannot be a whole cluster.
-pub(crate) fn settings(etcd: &Etcd) -> Option<String> {
+/// The common settings, then a paragraph for each member. `None` if the URLs cannot be a member at each site.
+pub(crate) fn settings(etcd: &Etcd, sites: usize) -> Option<String> {
     let urls = Vec::from_iter(etcd.endpoints.iter().map(|it| &it.0));
-    let scheme = urls.get(2)?.scheme();
+    let scheme = urls.get(sites - 1)?.scheme();
     let members = urls.iter().map(|url| Member::of(url).filter(|_| url.scheme() == scheme));
     let (mut cluster, mut paragraphs) = (Vec::new(), String::new());
     for (number, member) in (1..).zip(members) {

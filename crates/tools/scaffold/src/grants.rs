@@ -4,7 +4,10 @@ use pointsman_config::HostPort;
 use pointsman_workflow::quoted;
 
 use crate::database::{DatabaseServers, System};
-use crate::file_names::PASSWORD;
+use crate::file_names::{PASSWORD, REJOIN_PASSWORD};
+
+/// The user with which an old writer copies and replicates the writer's data.
+pub const REJOIN_USER: &str = "pointsman_rejoin";
 
 const POSTGRES: &str = "\
 GRANT pg_monitor, pg_signal_backend TO pointsman;
@@ -77,6 +80,27 @@ pub(crate) fn statements(system: System, password: Option<&str>) -> String {
     }
 }
 
+/// The statements for [`REJOIN_USER`], which can read all data and therefore has its own password.
+pub(crate) fn rejoin(system: System, password: Option<&str>) -> String {
+    let password = password.map_or_else(|| format!("[from {REJOIN_PASSWORD}]"), |text| format!("'{text}'"));
+    let mysql = |privileges| {
+        format!(
+            "CREATE USER {REJOIN_USER}@'%' IDENTIFIED BY {password};\nGRANT {privileges} ON *.* TO {REJOIN_USER}@'%';\n"
+        )
+    };
+    match system {
+        System::Postgres => format!(
+            "CREATE ROLE {REJOIN_USER} LOGIN REPLICATION PASSWORD {password};
+GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean),
+  pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean) TO {REJOIN_USER};
+DO $$ BEGIN IF to_regrole('pg_checkpoint') IS NOT NULL THEN GRANT pg_checkpoint TO {REJOIN_USER}; END IF; END $$;\n"
+        ),
+        System::Mysql => mysql("REPLICATION SLAVE, BACKUP_ADMIN, CLONE_ADMIN"),
+        System::Mariadb => mysql("REPLICATION SLAVE"),
+        System::Redis => String::new(),
+    }
+}
+
 /// The shell command that runs the statements.
 pub(crate) fn command(database: &DatabaseServers) -> String {
     let file = file_name(database.system);
@@ -88,17 +112,18 @@ pub(crate) fn command(database: &DatabaseServers) -> String {
         System::Mysql => format!("mysql -h {host} -P {port} -u root -p < {file}"),
         System::Mariadb => format!("mariadb -h {host} -P {port} -u root -p < {file}"),
         // Redis does not replicate its users.
-        System::Redis => {
-            let tls = database
-                .ca
-                .as_ref()
-                .map(|ca| format!(" --tls --cacert {}", quoted(&ca.to_string_lossy())))
-                .unwrap_or_default();
-            let each = database
-                .servers
-                .iter()
-                .map(|it| format!("redis-cli -h {} -p {}{tls} < {file}", it.address.host, it.address.port));
-            each.collect::<Vec<_>>().join(" && ")
-        }
+        System::Redis => redis_command(database, database.servers.iter().map(|it| (&it.address, file))),
     }
+}
+
+/// The shell command that sends each file to its server.
+pub(crate) fn redis_command<'a>(
+    database: &DatabaseServers,
+    scripts: impl Iterator<Item = (&'a HostPort, &'a str)>,
+) -> String {
+    let tls = database.ca.as_ref().map(|ca| format!(" --tls --cacert {}", quoted(&ca.to_string_lossy())));
+    let tls = tls.unwrap_or_default();
+    let each =
+        scripts.map(|(HostPort { host, port }, file)| format!("redis-cli -h {host} -p {port}{tls} < {file}"));
+    Vec::from_iter(each).join(" &&\n  ")
 }

@@ -11,6 +11,8 @@ mod etcd;
 mod file_names;
 mod files;
 mod grants;
+mod patroni;
+mod sentinel;
 mod steps;
 mod values;
 mod workflow;
@@ -18,9 +20,15 @@ mod yaml;
 mod zone;
 
 pub use answers::{AnswerConflict, Etcd, InitAnswers, PartialAnswers};
-pub use blueprint::{ApplicationKind, Blueprint, DnsListen};
+pub use blueprint::{ApplicationKind, Blueprint, DaemonRunner, DnsListen};
 pub use database::{DatabaseServers, Detected, Manager, System, Unsupported};
-pub use file_names::CONFIGURATION;
-pub use files::File;
-pub use steps::{DaemonRunner, UserStep};
-pub use values::{DatabaseServer, Domain, HttpUrl, Label, NameServer, RegionAnswer};
+pub use file_names::{AGENT_CERTIFICATE, AGENT_KEY, CONFIGURATION, REJOIN_PASSWORD};
+pub use files::{File, SecretSource};
+pub use grants::REJOIN_USER;
+pub use patroni::{ListedMember, PatroniAccess, PatroniLayout};
+pub use sentinel::MonitorSettings;
+pub use steps::UserStep;
+pub use values::{
+    ChannelAnswer, DatabaseServer, Domain, FailbackTime, HttpUrl, Label, NameServer, RegionAnswer,
+    WitnessAnswer,
+};

@@ -4,12 +4,13 @@ use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
+use pointsman_base::Secret;
 use pointsman_config::{HostPort, parse_host_port, parse_url};
 use pointsman_wire::Name;
 use url::Url;
 
 /// A name that is valid in the configuration, in DNS, in Kubernetes and in a shell.
-#[derive(Clone, PartialEq, Eq, Debug, serde::Serialize)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, serde::Serialize)]
 pub struct Label(String);
 
 impl FromStr for Label {
@@ -44,8 +45,13 @@ impl Domain {
         Self(format!("{label}.{self}"))
     }
 
-    pub(crate) fn label_count(&self) -> usize {
-        self.0.split('.').count()
+    /// The number of labels below the registry's suffix, which for many countries is like `co.uk`.
+    pub(crate) fn own_labels(&self) -> usize {
+        const SECOND_LEVELS: [&str; 10] = ["ac", "co", "com", "edu", "go", "gov", "ne", "net", "or", "org"];
+        match &Vec::from_iter(self.0.split('.'))[..] {
+            [own @ .., second, top] if top.len() == 2 && SECOND_LEVELS.contains(second) => own.len(),
+            labels => labels.len() - 1,
+        }
     }
 
     pub(crate) fn first_label(&self) -> &str {
@@ -196,5 +202,77 @@ impl FromStr for DatabaseServer {
             region: region.parse()?,
             address: HostPort { host: Host::parse(&host)?.to_string(), port },
         })
+    }
+}
+
+/// The site that only votes.
+#[derive(Clone, Debug)]
+pub struct WitnessAnswer {
+    pub(crate) site: Label,
+    /// Where guards reach it; `None`: at its name.
+    pub(crate) host: Option<Host>,
+}
+
+impl FromStr for WitnessAnswer {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (site, host) = text.split_once('=').map_or((text, None), |(site, host)| (site, Some(host)));
+        Ok(Self { site: site.parse()?, host: host.map(Host::parse).transpose()? })
+    }
+}
+
+/// Where notifications go.
+#[derive(Clone, Debug)]
+pub struct ChannelAnswer {
+    /// The keys of the channel's kind and of its secret.
+    pub(crate) keys: [&'static str; 2],
+    pub(crate) secret: Secret,
+}
+
+impl FromStr for ChannelAnswer {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let keys = match parse_url(text) {
+            Ok(url) if url.host_str() == Some("hooks.slack.com") => ["slack", "url"],
+            Ok(_) => ["webhook", "url"],
+            Err(_) if text.len() == 32 && text.bytes().all(|it| it.is_ascii_alphanumeric()) => {
+                ["pagerduty", "key"]
+            }
+            Err(_) => {
+                return Err("give the URL of a webhook, without a login, or an integration key of PagerDuty");
+            }
+        };
+        Ok(Self { keys, secret: Secret::new(text) })
+    }
+}
+
+/// When the writer moves back to the preferred region.
+#[derive(Clone, Copy, Debug)]
+pub struct FailbackTime(Option<(u8, u8)>);
+
+impl FailbackTime {
+    /// The time of day in UTC; `None`: only on an order.
+    pub(crate) fn daily(self) -> Option<String> {
+        self.0.map(|(hour, minute)| format!("{hour:02}:{minute:02}"))
+    }
+}
+
+impl Default for FailbackTime {
+    fn default() -> Self {
+        Self(Some((3, 0)))
+    }
+}
+
+impl FromStr for FailbackTime {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text.split_once(':').map(|(hour, minute)| (hour.parse(), minute.parse())) {
+            Some((Ok(hour @ 0..24), Ok(minute @ 0..60))) => Ok(Self(Some((hour, minute)))),
+            None if text == "never" => Ok(Self(None)),
+            _ => Err("write a time of day in UTC, like 03:00, or `never`"),
+        }
     }
 }

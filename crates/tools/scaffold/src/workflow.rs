@@ -1,4 +1,4 @@
-//! Writes the workflow, and the scenarios that state what a loss must lead to.
+//! Writes the workflows, and the scenarios that state what a loss must lead to.
 
 use crate::blueprint::Blueprint;
 use crate::configuration::CLUSTER;
@@ -18,10 +18,28 @@ pub(crate) fn failover(plan: &Blueprint) -> String {
     )
 }
 
+pub(crate) fn rejoin(plan: &Blueprint) -> String {
+    let runs_on = if plan.has_agents() { "    runs_on: \"db-${activate}_*\"\n" } else { "" };
+    format!(
+        "# Makes the servers of a returning region follow the writer. Commits that only they have are saved and reported.
+version: 1
+stages:
+  rejoin:
+    agent: database
+{runs_on}    timeout: 72h
+    attempt_timeout: 6h         # enough for a complete copy
+    retry: {{max_attempts: 10, initial_interval: 10s, max_interval: 10m, jitter: none}}   # outlasts a reboot
+    spec: {{cluster: {CLUSTER}, role: standby, lost_commits: save}}\n"
+    )
+}
+
 pub(crate) fn scenarios(plan: &Blueprint) -> String {
     let (service, [first, second]) = (plan.service_in_yaml(), plan.regions_in_yaml());
     let stays = format!("      - {{service: {service}, answers: [{first}], until: 3m}}\n");
     let fails_over = match plan.database() {
+        Some(database) if database.spans_regions() => {
+            format!("      - {{service: {service}, answers: [{second}], within: 2m}}\n")
+        }
         Some(_) => format!(
             "      # The old writer cannot be fenced, so the clients stay until an operator approves.\n      \
              - {{workflow: failover, is: waiting_for_approval, within: 2m}}\n{stays}"

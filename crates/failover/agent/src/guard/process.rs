@@ -97,6 +97,11 @@ impl ServerProcess {
         fs::read_link(self.file("cwd")).ok()
     }
 
+    /// The path of its program, even if an upgrade has replaced the file.
+    pub fn executable(self) -> Option<PathBuf> {
+        Some(fs::read_link(self.file("exe")).ok()?.to_str()?.trim_end_matches(" (deleted)").into())
+    }
+
     /// Its control group in systemd's hierarchy; `None` if it has ended.
     pub fn control_group(self) -> Option<PathBuf> {
         let text = fs::read_to_string(self.file("cgroup")).ok()?;

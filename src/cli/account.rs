@@ -1,8 +1,11 @@
-//! The user that the service runs as.
+//! The user that a service runs as.
 
 use std::fs;
 use std::io;
+use std::os::unix::fs::fchown;
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use rustix::process::{Gid, Uid, geteuid};
 use rustix::thread::{set_thread_gid, set_thread_groups, set_thread_uid};
@@ -13,7 +16,7 @@ const SERVICE_USER: &str = "pointsman";
 pub(super) struct Account {
     uid: u32,
     gid: u32,
-    /// The daemon's directory in /proc.
+    /// The service's directory in /proc.
     process: Option<PathBuf>,
 }
 
@@ -30,6 +33,26 @@ impl Account {
         };
         let process = peer.pid().map(|pid| format!("/proc/{pid}").into());
         Some(Self { uid: peer.uid(), gid: peer.gid(), process })
+    }
+
+    pub(super) fn of_process(id: i32) -> Option<Self> {
+        let process = PathBuf::from(format!("/proc/{id}"));
+        let status = fs::read_to_string(process.join("status")).ok()?;
+        let number = |key| {
+            status.lines().find_map(|line| line.strip_prefix(key))?.split_whitespace().next()?.parse().ok()
+        };
+        Some(Self { uid: number("Uid:")?, gid: number("Gid:")?, process: Some(process) })
+    }
+
+    /// Becomes the owner of a file.
+    pub(super) fn take(&self, file: &fs::File) -> io::Result<()> {
+        fchown(file, Some(self.uid), Some(self.gid))
+    }
+
+    pub(super) fn command(&self, program: &str) -> Command {
+        let mut command = Command::new(program);
+        command.uid(self.uid).gid(self.gid);
+        command
     }
 
     pub(super) fn user(&self) -> String {

@@ -1,37 +1,23 @@
-//! The steps from the files to a verified failover.
+//! The steps from the files to a verified failover, and back.
 
-use std::net::SocketAddr;
+mod database;
 
-use crate::blueprint::Blueprint;
-use crate::configuration::{CLUSTER, KUBECONFIGS};
-use crate::database::{DatabaseServers, System};
-use crate::file_names::{CONFIGURATION, DELEGATION, PASSWORD, WORKFLOW};
+use crate::blueprint::{Blueprint, DaemonRunner};
+use crate::configuration::KUBECONFIGS;
+use crate::file_names::{CHANNEL_SECRET, CONFIGURATION, DELEGATION, WORKFLOW};
+use crate::files::{File, Reader, secrets_of};
 use crate::values::{DatabaseServer, Label, NameServer};
-use crate::{etcd, grants, zone};
-
-const POSTGRES_SETTINGS: &str = "\
-# In postgresql.conf of every server, before the first failover:
-wal_receiver_timeout = '10s'    # a promotion can wait this long
-wal_log_hints = on              # for a rewind, unless data checksums are on; it takes a restart
-wal_keep_size = '2GB'           # for a rewind; in version 12: wal_keep_segments = 128
-";
-
-/// What runs the daemon outside Kubernetes.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum DaemonRunner {
-    /// The shipped unit, which reads /etc/pointsman.
-    Systemd,
-    /// The user's shell.
-    Shell,
-}
+use crate::{etcd, zone};
 
 /// Something that the user does next.
 #[derive(Debug, serde::Serialize)]
 pub struct UserStep {
     /// What to do.
     pub text: String,
-    /// The site at which to do it; `None`: anywhere.
+    /// The site at which to do it.
     pub site: Option<Label>,
+    /// The database host on which to do it. Without a site or a host, do it anywhere.
+    pub host: Option<String>,
     /// A shell command, to be run in the directory of the files.
     pub command: Option<String>,
     /// The statements or records that the step applies, without secrets.
@@ -42,11 +28,16 @@ pub struct UserStep {
 
 impl UserStep {
     fn manual(text: impl Into<String>) -> Self {
-        Self { text: text.into(), site: None, command: None, content: None, settings: None }
+        Self { text: text.into(), site: None, host: None, command: None, content: None, settings: None }
     }
 
     fn run(text: impl Into<String>, command: String) -> Self {
         Self { command: Some(command), ..Self::manual(text) }
+    }
+
+    fn on(server: &DatabaseServer, text: &str, command: String) -> Self {
+        let host = &server.address.host;
+        Self { host: Some(host.clone()), ..Self::run(format!("On {host}, {text}"), command) }
     }
 
     fn at(site: &Label, text: &str, command: String) -> Self {
@@ -55,17 +46,22 @@ impl UserStep {
 }
 
 impl Blueprint {
-    /// The steps, in order.
-    pub fn steps(&self, supervisor: DaemonRunner) -> Vec<UserStep> {
-        let mut steps = Vec::from_iter(self.database().map(create_user));
+    /// The steps that install these files, in order.
+    pub fn steps(&self, files: &[File]) -> Vec<UserStep> {
+        let mut steps = Vec::new();
+        if let Some(database) = self.database() {
+            steps.extend(self.prepare_database(database));
+            steps.extend(self.prepare_hosts(database, files));
+        }
         if self.is_in_pods() {
             steps.push(self.prepare_clusters());
             steps.extend(self.answers.name_servers.iter().map(|server| self.install_chart(server)));
         } else {
-            if self.answers.has_several_sites() {
-                steps.push(self.prepare_sites());
-            }
-            steps.extend(self.answers.sites().map(|site| self.start(site, supervisor)));
+            steps.extend((!self.answers.etcd.endpoints.is_empty()).then(|| self.prepare_sites()));
+            steps.extend(self.answers.sites().map(|site| self.start(site, files)));
+        }
+        if let Some(database) = self.database().filter(|_| self.has_guards()) {
+            steps.extend(database.servers.iter().map(|server| self.install_guard(database, server)));
         }
         let delegate = format!(
             "Add the records in {DELEGATION} to the parent zone of {zone}. They hide every existing record at or \
@@ -74,47 +70,73 @@ impl Blueprint {
         );
         steps.push(UserStep { content: Some(zone::name_servers(self)), ..UserStep::manual(delegate) });
 
-        let site = &self.answers.name_servers[0].site;
-        let program = match supervisor {
-            _ if self.is_in_pods() => "kubectl exec -n dns pointsman-0 -- /usr/bin/pointsman".to_owned(),
-            DaemonRunner::Systemd => "pointsman".to_owned(),
-            DaemonRunner::Shell => format!("pointsman -c {CONFIGURATION}"),
-        };
-        steps.push(UserStep::at(site, "check the installation.", format!("{program} doctor")));
-        steps.extend(self.point_name_to_service());
-        let [from, to] = self.answers.regions.each_ref().map(|it| &it.name);
-        let (text, action) = match self.database() {
-            Some(_) => (
-                format!(
-                    "fail over. This really moves the writer to {to}; the old writer must rejoin before you can move back."
-                ),
-                "run failover",
-            ),
-            None => {
-                (format!("send all clients to {to} for five minutes."), "drill failover --whole --expires 5m")
-            }
-        };
-        steps.push(UserStep::at(
-            site,
-            &text,
-            format!("{program} workflow {action} --from {from} --reason 'first test'"),
-        ));
-        if supervisor == DaemonRunner::Systemd && !self.answers.etcd.endpoints.is_empty() {
-            let database = self.database().filter(|it| it.system != System::Redis);
-            steps.extend(
-                database
-                    .iter()
-                    .flat_map(|it| it.servers.iter().map(move |server| self.install_guard(it, server))),
-            );
+        if self.answers.channel.is_some() {
+            steps.push(self.order("send a test notification.", "channel test on-call"));
         }
+        steps.push(self.order("check the installation.", "doctor"));
+        steps.extend(self.point_name_to_service());
+        steps.extend(self.first_test());
         steps
     }
 
+    fn program(&self) -> String {
+        match self.runner {
+            _ if self.is_in_pods() => "kubectl exec -n dns pointsman-0 -- /usr/bin/pointsman".to_owned(),
+            DaemonRunner::Systemd => "pointsman".to_owned(),
+            DaemonRunner::Shell => format!("pointsman -c {CONFIGURATION}"),
+        }
+    }
+
+    /// A command for the daemon of the first site.
+    fn order(&self, text: &str, arguments: &str) -> UserStep {
+        UserStep::at(&self.answers.name_servers[0].site, text, format!("{} {arguments}", self.program()))
+    }
+
+    fn first_test(&self) -> Vec<UserStep> {
+        let [from, to] = self.answers.regions.each_ref().map(|it| &it.name);
+        let order =
+            |text: String, action: String| self.order(&text, &format!("{action} --reason 'first test'"));
+        if self.database().is_none() {
+            let drill = format!("workflow drill failover --whole --expires 5m --from {from}");
+            return vec![order(format!("send all clients to {to} for five minutes."), drill)];
+        }
+        let leave = |region| format!("workflow run failover --from {region}");
+        let moves = format!("fail over. This really moves the writer to {to}");
+        if !self.rejoins() {
+            return vec![order(
+                format!("{moves}; the old writer must rejoin before you can move back."),
+                leave(from),
+            )];
+        }
+        let otherwise = self
+            .failback()
+            .map(|time| format!(" Otherwise that happens at {time} UTC, as after every failover."));
+        let otherwise = otherwise.unwrap_or_default();
+        vec![
+            order(format!("{moves}, and {from} then rejoins as a standby."), leave(from)),
+            order(
+                format!("fail back once `pointsman status` shows the database as protected.{otherwise}"),
+                leave(to),
+            ),
+            order(
+                format!(
+                    "once it is protected again, end the cooldown, which would delay a failover to {to}."
+                ),
+                format!("region release {to}"),
+            ),
+        ]
+    }
+
     fn prepare_sites(&self) -> UserStep {
-        let settings = etcd::settings(&self.answers.etcd);
-        let mut text = "Copy this directory to the other sites. Run an etcd member at each, with \
-            --auto-compaction-retention=1h."
-            .to_owned();
+        let settings = etcd::settings(&self.answers.etcd, self.answers.sites().count());
+        let place = match self.answers.has_several_sites() {
+            true => "Copy this directory to the other sites. Run an etcd member at each",
+            false => "Run etcd at the site",
+        };
+        let mut text = format!("{place}, with --auto-compaction-retention=1h.");
+        if self.has_guards() {
+            text += " Guards need etcd 3.4.31, 3.5.13 or later.";
+        }
         if settings.is_some() {
             text += " For a new cluster, put these lines into /etc/default/etcd, and restart all members together.";
         }
@@ -129,32 +151,9 @@ impl Blueprint {
         (name != service).then(|| UserStep { content, ..UserStep::manual(text) })
     }
 
-    fn install_guard(
-        &self,
-        database: &DatabaseServers,
-        DatabaseServer { region, address }: &DatabaseServer,
-    ) -> UserStep {
-        let mut command = format!("pointsman guard {CLUSTER} {region} --install");
-        if self.answers.has_several_sites() {
-            command += &format!(" --site {}", self.answers.name_servers[0].site);
-        }
-        if database.servers.iter().filter(|it| it.region == *region).count() > 1 {
-            command += &format!(" --name '{address}'");
-        }
-        let addresses =
-            self.answers.name_servers.iter().map(|it| SocketAddr::new(it.address, 8053).to_string());
-        let witness = self.answers.witness.iter().map(|name| format!("{name}:8053"));
-        command.extend(addresses.chain(witness).map(|site| format!(" --ask 'http://{site}'")));
-        let text = format!(
-            "To fail over from {address} without an approval, guard it. Its host needs the package and this directory, \
-             and must reach each site's `listen.http`. Run this there as root."
-        );
-        UserStep::run(text, command)
-    }
-
-    fn start(&self, site: &Label, supervisor: DaemonRunner) -> UserStep {
+    fn start(&self, site: &Label, files: &[File]) -> UserStep {
         let needs_name = self.answers.has_several_sites();
-        if supervisor == DaemonRunner::Shell {
+        if self.runner == DaemonRunner::Shell {
             let name = if needs_name { format!(" --site {site}") } else { String::new() };
             return UserStep::at(
                 site,
@@ -163,8 +162,9 @@ impl Blueprint {
             );
         }
         let mut commands = Vec::new();
-        if self.database().is_some() {
-            commands.push(format!("chgrp pointsman {PASSWORD} && chmod 640 {PASSWORD}"));
+        let secrets = secrets_of(files, Reader::Daemon);
+        if !secrets.is_empty() {
+            commands.extend([format!("chgrp pointsman {secrets}"), format!("chmod 640 {secrets}")]);
         }
         if needs_name {
             let directory = "/etc/systemd/system/pointsman.service.d";
@@ -192,8 +192,9 @@ impl Blueprint {
     }
 
     fn install_chart(&self, NameServer { site, address, .. }: &NameServer) -> UserStep {
-        let kubeconfigs =
+        let mut secrets =
             self.answers.regions.each_ref().map(|it| format!(" --from-file {}.kubeconfig", it.name)).concat();
+        secrets.extend(self.answers.channel.as_ref().map(|_| format!(" --from-file {CHANNEL_SECRET}")));
         let mut options = vec![
             format!("--set image.repository=\"$IMAGE\" --set 'secrets={{{KUBECONFIGS}}}'"),
             format!("--set 'service.sites[0].loadBalancerIP={address}'"),
@@ -206,29 +207,10 @@ impl Blueprint {
         options.extend(address.is_ipv6().then(|| "--set 'service.ipFamilies={IPv6}'".to_owned()));
         options.extend(self.answers.has_several_sites().then(|| format!("--set-string siteName={site}")));
         let command = format!(
-            "kubectl create namespace dns\nkubectl create secret generic -n dns {KUBECONFIGS}{kubeconfigs}\n\
+            "kubectl create namespace dns\nkubectl create secret generic -n dns {KUBECONFIGS}{secrets}\n\
              helm install pointsman \"$DEPLOY/helm/pointsman\" -n dns \\\n  {}",
             options.join(" \\\n  ")
         );
         UserStep::at(site, "install the chart.", command)
-    }
-}
-
-fn create_user(database: &DatabaseServers) -> UserStep {
-    let text = match database.system {
-        System::Postgres => {
-            "Create the database users. On every server, pg_hba.conf must admit both from all sites."
-        }
-        System::Mysql | System::Mariadb => {
-            "Create the database users. Every server needs `read_only = ON` in its option file."
-        }
-        System::Redis => {
-            "Create the database user on every server. Set REDISCLI_AUTH if they need a password, and run ACL SAVE afterwards if they have an ACL file."
-        }
-    };
-    UserStep {
-        content: Some(grants::statements(database.system, None)),
-        settings: (database.system == System::Postgres).then(|| POSTGRES_SETTINGS.to_owned()),
-        ..UserStep::run(text, grants::command(database))
     }
 }

@@ -1,5 +1,9 @@
 //! `agent`: runs workflow stages on the machine that they change.
 
+mod install;
+mod local_server;
+mod test;
+
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -16,7 +20,6 @@ use rustls::ServerConfig;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::agent_test;
 use super::args::{AgentCommand, Common};
 use super::exit::{Done, Exit};
 use super::text::{colour, complain};
@@ -37,6 +40,7 @@ pub(super) fn run(common: &Common, command: AgentCommand) -> Done {
             let pgbouncer = pgbouncer.map(|path| loaded(sys::load_pgbouncer(&path))).transpose()?;
             runtime.block_on(serve(listen, SecretRef::File(token), &state, files, host, pgbouncer, log))
         }
+        AgentCommand::Install(given) => install::run(common, &given),
         AgentCommand::Discard { directory } => {
             pointsman_agent::discard(&directory).map_err(|why| Exit::No(why.to_string()))
         }
@@ -47,7 +51,7 @@ pub(super) fn run(common: &Common, command: AgentCommand) -> Done {
                     Reached::Bus { bus: Box::new(load(&bus.expect("it is required unless there is a URL"))?) }
                 }
             };
-            runtime.block_on(agent_test::run(common.output, reached, op.as_deref(), restart.as_deref()))
+            runtime.block_on(test::run(common.output, reached, op.as_deref(), restart.as_deref()))
         }
     }
 }

@@ -11,9 +11,9 @@ use pointsman_io::{Clock, Net};
 use pointsman_workflow::{Act, Call, ExecOp, ExecutionId, Op, Outcome, RemoteOp};
 use serde_json::json;
 
-use super::args::Output;
-use super::exit::{Done, Exit};
-use super::text::{print, print_json};
+use crate::cli::args::Output;
+use crate::cli::exit::{Done, Exit};
+use crate::cli::text::{print, print_json};
 
 /// How long one call of the test may take.
 const CALL_MAX: Duration = Duration::from_secs(10);

@@ -1,0 +1,171 @@
+//! Finds the database server on this host, and describes it for an agent.
+
+use std::ffi::OsStr;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use pointsman_agent::{ServerProcess, ServerProgram};
+use pointsman_config::{ClusterKind, Config, Conninfo, Endpoint, HostPort, PostgresOptions, PostgresTls};
+
+use crate::cli::account::Account;
+use crate::cli::args::AgentInstallation;
+use crate::cli::systemd::{is_main_process, unit_of};
+
+/// A server in the configuration that can rejoin through an agent.
+pub(super) struct ConfiguredServer<'a> {
+    pub cluster: &'a str,
+    pub address: &'a HostPort,
+    /// `None` for MySQL and MariaDB.
+    pub postgres: Option<(&'a PostgresOptions, PostgresTls)>,
+}
+
+impl<'a> ConfiguredServer<'a> {
+    /// The server that is `named`, or else the only one on `host`.
+    pub fn find(config: &'a Config, host: &str, named: Option<&str>) -> Result<Self, String> {
+        let mut all = Vec::new();
+        for (id, cluster) in config.clusters.iter() {
+            for member in cluster.groups.iter().flat_map(|group| &config.groups[*group].members) {
+                let (address, postgres) = match (&cluster.kind, &member.endpoint) {
+                    (ClusterKind::Postgres(options), Endpoint::Postgres(it)) => {
+                        (&it.address, Some((options, it.tls)))
+                    }
+                    (ClusterKind::Mysql(_), Endpoint::Port(address)) => (address, None),
+                    _ => continue,
+                };
+                all.push(Self { cluster: config.clusters.name(id), address, postgres });
+            }
+        }
+        all.retain(|it| named.map_or(it.address.host == host, |named| it.address.to_string() == named));
+        let (count, place) = (all.len(), named.unwrap_or(host));
+        all.pop().filter(|_| count == 1).ok_or_else(|| {
+            format!("the configuration has {count} PostgreSQL, MySQL or MariaDB servers at {place}: name this host's with `--member HOST:PORT`")
+        })
+    }
+}
+
+/// A configured server that runs on this host.
+pub(super) struct LocalServer<'a> {
+    pub configured: ConfiguredServer<'a>,
+    pub account: Account,
+    pub data: PathBuf,
+    /// `None` under Patroni, which stops and starts the server itself.
+    pub unit: Option<String>,
+    process: ServerProcess,
+    program: PathBuf,
+}
+
+impl<'a> LocalServer<'a> {
+    pub fn find(configured: ConfiguredServer<'a>, given: &AgentInstallation) -> Result<Self, String> {
+        let process = running(&configured, given.data.as_deref())?;
+        let hidden =
+            || format!("cannot inspect the server's process {}: run this command as root", process.id());
+        let unit = match (configured.postgres, &given.unit) {
+            (Some((options, _)), None) if options.patroni.is_some() => None,
+            (Some((options, _)), Some(_)) if options.patroni.is_some() => {
+                return Err("Patroni stops and starts this server: leave out `--unit`".to_owned());
+            }
+            (_, Some(named)) => Some(named.clone()),
+            (_, None) => Some(unit_of(&process).filter(|unit| is_main_process(unit, &process)).ok_or(
+                "cannot tell which unit runs the server: start the server with `systemctl start`, or add `--unit`",
+            )?),
+        };
+        Ok(Self {
+            account: Account::of_process(process.id()).ok_or_else(hidden)?,
+            data: process.directory().ok_or_else(hidden)?,
+            program: process.executable().ok_or_else(hidden)?,
+            configured,
+            unit,
+            process,
+        })
+    }
+
+    /// The agent's file. For PostgreSQL, `password` has the format of `.pgpass`.
+    pub fn describe(&self, user: &str, password: &Path) -> String {
+        let (data, program) = (literal(&self.data), literal(&self.program));
+        let product = match self.configured.postgres {
+            Some((options, tls)) => format!(
+                "postgres:\n  data: {data}\n  programs: {}\n  login: {}\n",
+                literal(self.program.parent().unwrap_or(&self.program)),
+                literal(login(options, tls, user, password))
+            ),
+            None if self.program.ends_with("mariadbd") => format!(
+                "mariadb:\n  data: {data}\n  program: {program}\n  options: {}\n  tools: /usr/bin\n  \
+                 backup: [ssh, -o, BatchMode=yes, \"${{host}}\", mariadb-backup, --backup, --stream=xbstream, --user=mysql]\n",
+                literal(self.option_file())
+            ),
+            None => format!(
+                "mysql:\n  data: {data}\n  program: {program}\n  options: {}\n  clone: {{user: {}, password: {{file: {}}}}}\n",
+                literal(self.option_file()),
+                literal(user),
+                literal(password)
+            ),
+        };
+        let mut text = format!(
+            "# The database server on this host. `pointsman agent install` writes this file if it is missing.\n\
+             cluster: {}\nserver: {}\n{product}work: {}\n",
+            literal(self.configured.cluster),
+            literal(self.configured.address.to_string()),
+            literal(format!("{}-pointsman", self.data.display()))
+        );
+        if let Some(unit) = self.unit.as_ref().map(literal) {
+            text += &format!("stop: [systemctl, stop, {unit}]\nstart: [systemctl, start, {unit}]\n");
+        }
+        text
+    }
+
+    fn option_file(&self) -> String {
+        const DEBIAN: &str = "/etc/mysql/my.cnf";
+        let line = fs::read_to_string(format!("/proc/{}/cmdline", self.process.id())).unwrap_or_default();
+        let named = line.split('\0').find_map(|word| word.strip_prefix("--defaults-file="));
+        named.unwrap_or(if Path::new(DEBIAN).exists() { DEBIAN } else { "/etc/my.cnf" }).to_owned()
+    }
+}
+
+fn running(configured: &ConfiguredServer<'_>, data: Option<&Path>) -> Result<ServerProcess, String> {
+    let program = if configured.postgres.is_some() { ServerProgram::Postgres } else { ServerProgram::Mysql };
+    let data = data
+        .map(|it| it.canonicalize().map_err(|why| format!("`--data` {}: {why}", it.display())))
+        .transpose()?;
+    match Vec::from_iter(program.servers().filter(|it| data.is_none() || it.directory() == data))[..] {
+        [only] => Ok(only),
+        [] if data.is_some() => {
+            Err("no server runs in the directory of `--data`: start it, and run this command as root"
+                .to_owned())
+        }
+        [] => Err(format!(
+            "no database server runs here: start {}, and run this command on its host",
+            configured.address
+        )),
+        _ => Err(format!(
+            "several servers run here: add `--data` with the data directory of {}",
+            configured.address
+        )),
+    }
+}
+
+/// The agent verifies the writer as the sites do.
+fn login(options: &PostgresOptions, tls: PostgresTls, user: &str, passfile: &Path) -> String {
+    let mode = match tls {
+        // `disable` is also the default in the configuration, and these connections carry all data.
+        PostgresTls::Disable | PostgresTls::Allow | PostgresTls::Prefer => "prefer",
+        PostgresTls::Require => "require",
+        PostgresTls::VerifyCa => "verify-ca",
+        PostgresTls::VerifyFull => "verify-full",
+    };
+    // Before version 16, libpq cannot find the system's CA certificates.
+    let bundles = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"].map(Path::new);
+    let system = bundles.into_iter().find(|it| tls == PostgresTls::VerifyFull && it.exists());
+    let login = Conninfo::parse(&format!("sslmode={mode}"))
+        .expect("the mode is a word")
+        .with("user", user)
+        .with("passfile", &passfile.to_string_lossy());
+    match options.ca.as_deref().or(system) {
+        Some(ca) => login.with("sslrootcert", &ca.to_string_lossy()).reveal(),
+        None => login.reveal(),
+    }
+}
+
+/// A string in YAML and JavaScript.
+pub(super) fn literal(text: impl AsRef<OsStr>) -> String {
+    serde_json::Value::from(text.as_ref().to_string_lossy()).to_string()
+}

@@ -1,0 +1,23 @@
+//! New passwords and certificates.
+
+use pointsman_scaffold::SecretSource;
+use rcgen::{CertificateParams, DnType, KeyPair};
+
+pub(super) struct SystemSecrets;
+
+impl SecretSource for SystemSecrets {
+    fn random(&self) -> Result<[u8; 32], String> {
+        let random = ring::rand::generate(&ring::rand::SystemRandom::new());
+        Ok(random.map_err(|_| "the system has no random numbers")?.expose())
+    }
+
+    /// The certificate is valid for centuries. Clients trust only this one file, and nothing would renew it.
+    fn certificate(&self, hosts: Vec<String>) -> Result<[String; 2], String> {
+        let made = CertificateParams::new(hosts).and_then(|mut subject| {
+            subject.distinguished_name.push(DnType::CommonName, "Pointsman");
+            let key = KeyPair::generate()?;
+            Ok([subject.self_signed(&key)?.pem(), key.serialize_pem()])
+        });
+        made.map_err(|why| format!("cannot make a certificate: {why}"))
+    }
+}

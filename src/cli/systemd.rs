@@ -1,0 +1,84 @@
+//! Runs `systemctl`, and writes units.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::process::Command;
+
+use pointsman_agent::ServerProcess;
+use pointsman_config::Config;
+use pointsman_decide::view::Status;
+
+use super::args::{CONFIG, Common};
+use super::client;
+
+pub(super) const DIRECTORY: &str = "/etc/systemd/system";
+
+/// Returns what the command has printed.
+pub(super) fn systemctl(arguments: &[&str]) -> Result<String, String> {
+    let mut command = Command::new("systemctl");
+    if std::env::var("MANAGERPID").is_ok_and(|manager| manager != "1") {
+        command.arg("--user");
+    }
+    // Recent versions would send their exit status to the guard's socket.
+    let output = command.env_remove("NOTIFY_SOCKET").args(arguments).output();
+    let output = output.map_err(|why| format!("systemctl cannot be run: {why}"))?;
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
+    match output.status.success() {
+        true => Ok(text(&output.stdout)),
+        false => Err(format!("`systemctl {}` failed: {}", arguments.join(" "), text(&output.stderr))),
+    }
+}
+
+/// A property of a unit; empty if it is not set.
+pub(super) fn property(unit: &str, name: &str) -> Result<String, String> {
+    systemctl(&["show", &format!("--property={name}"), "--value", "--", unit])
+}
+
+/// The innermost service that contains the process.
+pub(super) fn unit_of(process: &ServerProcess) -> Option<String> {
+    let group = process.control_group()?;
+    group.iter().filter_map(|it| it.to_str()).rfind(|it| it.ends_with(".service")).map(str::to_owned)
+}
+
+pub(super) fn is_main_process(unit: &str, process: &ServerProcess) -> bool {
+    property(unit, "MainPID") == Ok(process.id().to_string())
+}
+
+/// Writes a file that every user can read, under any umask.
+pub(super) fn write_public(path: &Path, text: &str) -> Result<(), String> {
+    let write = || {
+        path.parent().map_or(Ok(()), fs::create_dir_all)?;
+        fs::write(path, text)?;
+        fs::set_permissions(path, Permissions::from_mode(0o644))?;
+        // After a power cut, a server without its guard's drop-in would start although it was replaced.
+        fs::File::open(path)?.sync_all()
+    };
+    write().map_err(|why| format!("cannot write {}: {why}; run this command as root", path.display()))
+}
+
+/// The package enables the daemon, which would take a site's name from the copied configuration at its next start.
+pub(super) fn ensure_no_second_site(common: &Common, config: &Config) -> Result<(), String> {
+    if common.config != Path::new(CONFIG) || property("pointsman.service", "UnitFileState")? != "enabled" {
+        return Ok(());
+    }
+    match client::get::<Status>(&common.local(), "/v1/status", &[]) {
+        Ok(status) if status.site == config.site.name || config.sites.contains(&status.site) => Ok(()),
+        _ => Err("at its next start, pointsman.service would run as a site on this host. Run `systemctl disable --now \
+                  pointsman`; or, if this host is a site, restart that service".to_owned()),
+    }
+}
+
+/// Whether a character means nothing to systemd or the shell.
+pub(super) fn is_plain(c: char) -> bool {
+    c.is_ascii_alphanumeric() || "-_.".contains(c)
+}
+
+/// A word of a command line, as in systemd.service(5).
+pub(super) fn quoted(word: &str) -> String {
+    if word.chars().all(|c| is_plain(c) || "/=:@".contains(c)) {
+        return word.to_owned();
+    }
+    let escapes = [('\\', r"\\"), ('"', "\\\""), ('\n', r"\n"), ('\r', r"\r"), ('%', "%%"), ('$', "$$")];
+    format!("\"{}\"", escapes.iter().fold(word.to_owned(), |word, (from, to)| word.replace(*from, to)))
+}
