@@ -89,7 +89,6 @@ use crate::storage::parked::{
 use crate::storage::retention::Retention;
 use crate::storage::update_log::UpdateLog;
 use crate::traffic::anycast::Anycast;
-use crate::traffic::editor::TrafficEditor;
 use crate::traffic::missed_promotions::MissedPromotions;
 use crate::traffic::policy_change::Homes;
 use crate::traffic::quarantine::AssumedQuarantines;
@@ -357,7 +356,7 @@ impl Daemon {
         let epoch = daemon.storage.storeless().is_none().then_some(epoch);
         daemon.events.push(Event::Started { version, epoch });
         daemon.events.extend(daemon.publisher.conflicts());
-        daemon.traffic_editor().inherit_dials(&dials);
+        edit_traffic!(daemon, inherit_dials(&dials));
         apply_readiness(&daemon.setup, &mut daemon.traffic, &daemon.objects);
         // Until the shared store is reached, its last known content applies: a region may be quarantined.
         let start = Now { mono: Mono::default(), wall: Timestamp::UNIX_EPOCH };
@@ -433,7 +432,7 @@ impl Daemon {
             sites.reconfigured(&setup);
         }
         self.setup = setup;
-        self.traffic_editor().inherit_dials(&dials);
+        edit_traffic!(self, inherit_dials(&dials));
         apply_readiness(&self.setup, &mut self.traffic, &self.objects);
         self.reported.geo_in_trouble(None);
         self.notices.stale = true;
@@ -462,7 +461,7 @@ impl Daemon {
             sites.redeclared();
         }
         self.setup = setup;
-        self.traffic_editor().inherit_dials(&dials);
+        edit_traffic!(self, inherit_dials(&dials));
         apply_readiness(&self.setup, &mut self.traffic, &self.objects);
     }
 
@@ -687,13 +686,9 @@ impl Daemon {
         planner!(self)
     }
 
-    fn traffic_editor(&mut self) -> TrafficEditor<'_> {
-        traffic_editor!(self)
-    }
-
     fn updater(&mut self) -> Updater<'_> {
-        let Self { setup, storage, publisher, aliases, traffic, updates, events, .. } = self;
-        Updater { setup, storage, publisher, aliases, traffic, updates, events }
+        let Self { setup, storage, publisher, aliases, traffic, updates, .. } = self;
+        Updater { setup, storage, publisher, aliases, traffic, updates }
     }
 
     /// Queues what a part has returned, for the next aftermath.

@@ -33,9 +33,10 @@ macro_rules! planner {
     };
 }
 
-macro_rules! traffic_editor {
-    ($daemon:ident) => {
-        crate::traffic::editor::TrafficEditor {
+/// Calls a method of `TrafficEditor`, and queues the resulting events.
+macro_rules! edit_traffic {
+    ($daemon:ident, $method:ident $arguments:tt) => {{
+        let mut editor = crate::traffic::editor::TrafficEditor {
             setup: &$daemon.setup,
             outside: &$daemon.outside,
             senses: &$daemon.senses,
@@ -43,7 +44,10 @@ macro_rules! traffic_editor {
             writers: &mut $daemon.writers,
             off: &mut $daemon.off,
             storage: &mut $daemon.storage,
-            events: &mut $daemon.events,
-        }
-    };
+            events: Vec::new(),
+        };
+        let result = editor.$method $arguments;
+        $daemon.events.extend(editor.events);
+        result
+    }};
 }

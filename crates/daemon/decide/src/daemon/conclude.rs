@@ -40,8 +40,8 @@ impl Daemon {
         self.storage.assess_knowledge(&self.setup, self.publisher.keyless(&self.setup), &self.updates);
         self.missed_promotions.forget_if_current(&mut self.storage);
         self.outside.promoted = self.missed_promotions.by_service(self.situation());
-        self.traffic_editor().expire(now);
-        traffic_editor!(self).follow_forgotten(&mut self.arming, &self.nodes, now);
+        edit_traffic!(self, expire(now));
+        edit_traffic!(self, follow_forgotten(&mut self.arming, &self.nodes, now));
         let mut moved = MovedServices::default();
         for _ in 0..ROUNDS_MAX {
             self.update_outside(now.mono);
@@ -100,7 +100,7 @@ impl Daemon {
     pub fn aftermath(&mut self, now: Now) -> Aftermath {
         let moved = std::mem::take(&mut self.moved);
         for id in moved.places.iter() {
-            self.traffic_editor().keep_service(id);
+            edit_traffic!(self, keep_service(id));
         }
         self.events.extend(situation!(self).report_answers(&self.aliases, &self.publisher, &moved, now));
         self.report_duties();
@@ -260,7 +260,7 @@ impl Daemon {
                 EngineAction::Perform(call) => match &call.op {
                     Op::Dial(op) => {
                         let harm = self.situation().worsens(op);
-                        let outcome = self.traffic_editor().perform_dial(&call, op, harm, now);
+                        let outcome = edit_traffic!(self, perform_dial(&call, op, harm, now));
                         self.outcome(&call, outcome);
                         again = true;
                     }
@@ -437,7 +437,7 @@ impl Daemon {
     /// Does what is due between the sites, before the daemon decides on traffic and workflows.
     fn tend_sites(&mut self, now: Now) {
         self.storage.watch_clock(now);
-        traffic_editor!(self).resync_after_reload(&mut self.oversight, &mut self.publisher, now);
+        edit_traffic!(self, resync_after_reload(&mut self.oversight, &mut self.publisher, now));
         self.withdraw_unanswered(now);
         let changes = self.storage.sites_mut().map(|sites| sites.tend_recovery(&self.setup, now));
         self.apply_changes(changes.unwrap_or_default(), now);

@@ -228,8 +228,8 @@ impl Daemon {
     /// The workflow engine's last records are durable; the first of them has the index `first`.
     fn engine_stored(&mut self, first: u64, settled: Vec<ExecutionView>, now: Now) {
         self.notices.note_ends(&self.setup, &mut self.storage, &settled);
-        self.traffic_editor().release_drills(&settled, now);
-        self.traffic_editor().forget_drills(&settled, now);
+        edit_traffic!(self, release_drills(&settled, now));
+        edit_traffic!(self, forget_drills(&settled, now));
         self.settled.extend(settled);
         match self.engine.stored(first, now.mono) {
             Ok(done) => {
@@ -443,11 +443,9 @@ impl Daemon {
                     self.events.extend(refusal.map(|reason| Event::OrderDropped { reason }));
                     // The stored value was held back for the order.
                     if let Some(subject) = subject(&what).filter(|_| !self.storage.decides()) {
-                        traffic_editor!(self).take_over(
-                            &mut self.oversight,
-                            &mut self.publisher,
-                            subject,
-                            now,
+                        edit_traffic!(
+                            self,
+                            take_over(&mut self.oversight, &mut self.publisher, subject, now,)
                         );
                     }
                 }
@@ -487,10 +485,10 @@ impl Daemon {
             match Key::parse(key) {
                 // The leader too publishes a version only once it is written.
                 Key::State(key @ StateKey::Zone(_)) => {
-                    traffic_editor!(self).take_over(&mut self.oversight, &mut self.publisher, key, now)
+                    edit_traffic!(self, take_over(&mut self.oversight, &mut self.publisher, key, now))
                 }
                 Key::State(key) if !leads => {
-                    traffic_editor!(self).take_over(&mut self.oversight, &mut self.publisher, key, now)
+                    edit_traffic!(self, take_over(&mut self.oversight, &mut self.publisher, key, now))
                 }
                 _ => {}
             }
@@ -518,7 +516,7 @@ impl Daemon {
         let Some(sites) = self.storage.sites_mut() else { return };
         let Some(owed) = sites.prepare_to_lead() else { return };
         let logged = self.events.len();
-        traffic_editor!(self).resync(&mut self.oversight, &mut self.publisher, now);
+        edit_traffic!(self, resync(&mut self.oversight, &mut self.publisher, now));
         if !owed.is_empty() {
             // These orders were not released, so no such event is logged. They are carried out or reported below,
             // before any answer changes.
@@ -589,7 +587,7 @@ impl Daemon {
         self.oversight.reread(&state);
         self.evacuations = Evacuations::read(&state);
 
-        traffic_editor!(self).resync(&mut self.oversight, &mut self.publisher, now);
+        edit_traffic!(self, resync(&mut self.oversight, &mut self.publisher, now));
         self.events.extend(self.storage.follow_engine(&mut self.engine, now));
     }
 
@@ -623,7 +621,7 @@ impl Daemon {
         };
         self.apply_changes(local, now);
         self.apply_shared(&changes, now);
-        traffic_editor!(self).resync(&mut self.oversight, &mut self.publisher, now);
+        edit_traffic!(self, resync(&mut self.oversight, &mut self.publisher, now));
         self.events.extend(self.storage.follow_engine(&mut self.engine, now));
     }
 

@@ -124,7 +124,7 @@ impl Daemon {
                 let id = self.situation().region(&region)?;
                 let region_override =
                     Override { kind, owner: order.owner, reason, since: now.wall, expires: expires.into() };
-                let reported = self.traffic_editor().set_override(id, region_override);
+                let reported = edit_traffic!(self, set_override(id, region_override));
                 if kind == OverrideKind::Drain {
                     stop_drills(&mut self.engine, &region, "was drained");
                 }
@@ -136,7 +136,7 @@ impl Daemon {
             }
             OrderKind::Release { region } => {
                 let id = self.situation().region(&region)?;
-                Ok(done(self.traffic_editor().release(id, order, now)))
+                Ok(done(edit_traffic!(self, release(id, order, now))))
             }
             OrderKind::DrainPart { target, expires, .. } => {
                 let drain = Override {
@@ -147,12 +147,12 @@ impl Daemon {
                     expires: expires.into(),
                 };
                 let message = format!("{target}: {drain}");
-                self.traffic_editor().drain_part(target, drain);
+                edit_traffic!(self, drain_part(target, drain));
                 Ok(done(message))
             }
             OrderKind::ReleasePart { target } => {
                 let message = format!("{target} is released");
-                self.traffic_editor().release_part(target, Some(order.owner), reason, true);
+                edit_traffic!(self, release_part(target, Some(order.owner), reason, true));
                 Ok(done(message))
             }
             OrderKind::Dial { service, shares, expires, even_if: _ } => {
@@ -171,7 +171,7 @@ impl Daemon {
                     expires: expires.map(Expiry::from),
                 };
                 let description = describe_shares(&shares);
-                let dialled = self.traffic_editor().dial(&DialOp::of(&service, shares), dial, now);
+                let dialled = edit_traffic!(self, dial(&DialOp::of(&service, shares), dial, now));
                 dialled.map_err(|why| Refused::conflict(why.to_string()))?;
                 let until = match (switched_by, expires) {
                     (SwitchedBy::Workflow, _) => String::new(),
@@ -188,7 +188,7 @@ impl Daemon {
                 Ok(done(format!("{service} is dialled: {description}{until}{bypass}")))
             }
             OrderKind::ReleaseDial { service } => {
-                self.traffic_editor().release_dial(service, order, now).map(done)
+                edit_traffic!(self, release_dial(service, order, now)).map(done)
             }
             OrderKind::AutomationOff { expires } => {
                 let off = Off { owner: order.owner, reason: order.reason, expires: expires.into() };
@@ -246,17 +246,21 @@ impl Daemon {
             OrderKind::Update { zone, message, client, unsigned } => {
                 let key = Name::parse(&order.owner).ok().filter(|_| !unsigned);
                 Ok(match self.updater().update(&zone, &message, &Sender { key, address: client }, now) {
-                    Ok(()) => self.updates.once_served(Accepted::of_update(Ok(())), ticket),
+                    Ok(events) => {
+                        self.emit(events);
+                        self.updates.once_served(Accepted::of_update(Ok(())), ticket)
+                    }
                     Err(refusal) => {
                         Pending::Write(Accepted::of_update(Err((refusal.rcode, refusal.why))), ticket)
                     }
                 })
             }
             OrderKind::ResetUpdates { zone, name, rtype } => {
-                let description = self
+                let (description, event) = self
                     .updater()
                     .reset_updates(&zone, name.as_deref(), rtype.as_deref(), order.owner, now)
                     .map_err(Refused::conflict)?;
+                self.emit([event]);
                 Ok(self.updates.once_served(Accepted::stored(description), ticket))
             }
             OrderKind::ShareKeys { zone, before, keys } => {
@@ -417,7 +421,7 @@ impl Daemon {
                 &self.arming,
                 &mut self.storage,
             ));
-            lines.extend(traffic_editor!(self).follow_writers(&self.nodes, true, now));
+            lines.extend(edit_traffic!(self, follow_writers(&self.nodes, true, now)));
         }
         self.arming.arm();
         self.events.push(Event::Adopted {

@@ -29,7 +29,8 @@ pub(crate) struct TrafficEditor<'a> {
     pub(crate) writers: &'a mut Writers,
     pub(crate) off: &'a mut Option<Off>,
     pub(crate) storage: &'a mut Storage,
-    pub(crate) events: &'a mut Vec<Event>,
+    /// What the edit has changed, for the caller to report.
+    pub(crate) events: Vec<Event>,
 }
 
 impl TrafficEditor<'_> {

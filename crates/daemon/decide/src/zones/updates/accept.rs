@@ -116,7 +116,6 @@ pub(crate) struct Updater<'a> {
     pub(crate) aliases: &'a Aliases,
     pub(crate) traffic: &'a Traffic,
     pub(crate) updates: &'a mut UpdateLog,
-    pub(crate) events: &'a mut Vec<Event>,
 }
 
 impl Updater<'_> {
@@ -127,7 +126,7 @@ impl Updater<'_> {
         message: &str,
         sender: &Sender,
         now: Now,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Vec<Event>, Refusal> {
         let (config, image) = (Arc::clone(&self.setup.config), Arc::clone(self.publisher.image()));
         let number = Name::parse(zone).ok().and_then(|name| image.zone(name.as_wire()));
         let file = number.and_then(|number| Some((number, config.zones.get(usize::from(number))?)));
@@ -199,7 +198,7 @@ impl Updater<'_> {
             draft.change(name.as_wire(), UpdatedSet { set, by: Arc::clone(&by), at: now.wall });
         }
         if draft.touched.is_empty() {
-            return Ok(());
+            return Ok(Vec::new());
         }
         let sets = draft
             .touched
@@ -216,15 +215,10 @@ impl Updater<'_> {
         self.check_limits(&draft, apex).map_err(|why| refusal(Rcode::REFUSED, why))?;
         let serial = self.publisher.zones.next_serial(number, wanted.unwrap_or(serial), serial, now);
         draft.after.serial = serial;
-        self.events.push(Event::ZoneUpdated {
-            zone: apex.to_string(),
-            by: by.to_string(),
-            serial: serial.0,
-            sets,
-        });
-        self.events.extend(warnings);
         self.commit(apex, &draft);
-        Ok(())
+        let updated =
+            Event::ZoneUpdated { zone: apex.to_string(), by: by.to_string(), serial: serial.0, sets };
+        Ok([updated].into_iter().chain(warnings).collect())
     }
 
     /// Resets updated sets to the zone file: those of one name and type, of one name, or all.
@@ -235,7 +229,7 @@ impl Updater<'_> {
         rtype: Option<&str>,
         owner: String,
         now: Now,
-    ) -> Result<String, String> {
+    ) -> Result<(String, Event), String> {
         let parse =
             |text: &str| Name::parse(text).map_err(|why| format!("`{text}` is not a valid name: {why}"));
         let (apex, name) = (parse(zone)?, name.map(parse).transpose()?);
@@ -265,16 +259,13 @@ impl Updater<'_> {
             draft.after.serial = serial;
             self.commit(&apex, &draft);
         }
-        self.events.push(Event::ZoneUpdated {
-            zone: apex.to_string(),
-            by: owner,
-            serial: serial.0,
-            sets: Vec::new(),
-        });
+        let event =
+            Event::ZoneUpdated { zone: apex.to_string(), by: owner, serial: serial.0, sets: Vec::new() };
         let rest = if sets.next().is_some() { "; more are left: repeat the command" } else { "" };
-        Ok(format!(
-            "{} updated record sets of {apex} are removed, so that its file applies{rest}",
-            gone.len()
+        let count = gone.len();
+        Ok((
+            format!("{count} updated record sets of {apex} are removed, so that its file applies{rest}"),
+            event,
         ))
     }
 
