@@ -351,7 +351,7 @@ clusters:
         port: 8008              # of its REST API, on each server's host; default: 8008
         user: pointsman         # with `password`: the login of `restapi.authentication`; default: none
         password: {credential: patroni}
-        tls: {ca: tls/patroni-ca.pem}          # as with etcd; default: plain HTTP
+        tls: {ca: tls/patroni-ca.pem}          # enables HTTPS; default: plain HTTP
       crashing_writer: alert    # if the writer is down 3 times in 5 min, for 20s in total: alert (default)
                                 # notifies the channels · fail_over also makes its region no_quorum
       unreachable_writer: ask   # if the old writer cannot be reached for fencing: ask (default) waits for
@@ -407,7 +407,7 @@ clusters:
                                 # (from 3.13: 10 s) while a node hangs
       user: pointsman           # required; with the tag `monitoring`
       password: {file: secrets/rabbitmq}     # required; a secret
-      tls: {ca: tls/rabbitmq-ca.pem}         # as with etcd
+      tls: {ca: tls/rabbitmq-ca.pem}         # `ca`, `cert` and `key` for https
       vhost: shop               # only queues of this virtual host; default: all that the user can see
       queues: ["orders.*"]      # only these queues; a trailing `*` is a wildcard; default: all
       parts_lost_max: 10%       # number or percentage of queues that may be lost before the cluster is lost;
@@ -425,16 +425,17 @@ clusters:
       password: {file: secrets/kafka}
       mechanism: scram_sha_512  # or scram_sha_256, or plain, which sends the password and so needs `tls`;
                                 # default: plain
-      tls: {ca: tls/kafka-ca.pem}            # enables TLS; keys as with etcd
+      tls: {ca: tls/kafka-ca.pem}            # enables TLS, with `ca`, `cert` and `key`; default: clear text
       topics: ["orders.*"]      # only these topics; a trailing `*` is a wildcard; default: all
-      parts_lost_max: 10%       # partitions that may lack a leader or in-sync replicas; as with rabbitmq
+      parts_lost_max: 10%       # number or percentage of partitions that may lack a leader or in-sync
+                                # replicas before the cluster is lost; default: 10%
   registry:
     consul:                     # Consul servers (not client agents)
       inside:                   # base URLs of their HTTP API
         eu-west: ["https://10.1.0.6:8501", "https://10.1.0.7:8501", "https://10.1.0.8:8501"]
       token: {credential: consul}            # ACL token, a secret, with agent:read, and key:read on
                                 # `pointsman`; default: none
-      tls: {ca: tls/consul-ca.pem}           # as with etcd
+      tls: {ca: tls/consul-ca.pem}           # `ca`, `cert` and `key` for https
       linearizable_timeout: 8s  # for a read through the leader; default: 8s; not below `timeout`
       time_to_truth: 12s        # the cluster is lost after this long without a leader; default: 12s
   coordination:
@@ -480,7 +481,7 @@ clusters:
         learner: /learner       # true: no vote
         voter: /voter           # false: no vote
       token: {credential: ledger}            # a bearer token, a secret; default: none
-      tls: {ca: tls/ledger-ca.pem}           # as with etcd
+      tls: {ca: tls/ledger-ca.pem}           # `ca`, `cert` and `key` for https
       linearizable:             # quorum probe: a request that needs a quorum; default: none
         path: /read?consistent  # required
         body: "{}"              # sent with POST; default: none, GET
@@ -495,14 +496,15 @@ clusters:
         eu-west: ["https://10.1.0.41:9200", "https://10.1.0.42:9200", "https://10.1.0.43:9200"]
       user: pointsman           # needs the monitor privilege; default: no login
       password: {credential: search}         # of that user, a secret
-      tls: {ca: tls/search-ca.pem}           # as with etcd
+      tls: {ca: tls/search-ca.pem}           # `ca`, `cert` and `key` for https
       indices: ["orders*"]      # only these indices; a trailing `*` is a wildcard; default: all
-      parts_lost_max: 10%       # shards that may lack a primary; as with rabbitmq
+      parts_lost_max: 10%       # number or percentage of shards that may lack a primary before the cluster is
+                                # lost; default: 10%
       proof_index: pointsman    # quorum probe: this index's mapping is changed; default: none
       linearizable_timeout: 8s  # for that change; default: 8s; not below `timeout`
       time_to_truth: 75s        # default: 75s
   products:
-    elasticsearch:
+    elasticsearch:              # Elasticsearch 7 or later
       inside: {eu-west: ["https://10.1.0.51:9200", "https://10.1.0.52:9200", "https://10.1.0.53:9200"]}
       api_key: {credential: products}        # instead of `user` and `password`; a secret, the key's `encoded`
                                 # value
@@ -511,7 +513,7 @@ clusters:
       inside:                   # base URLs of every node
         eu-west: ["https://10.1.0.61:8200", "https://10.1.0.62:8200", "https://10.1.0.63:8200"]
       token: {credential: vault}             # quorum probe: writes to this token's cubbyhole; default: none
-      tls: {ca: tls/vault-ca.pem}            # as with etcd
+      tls: {ca: tls/vault-ca.pem}            # `ca`, `cert` and `key` for https
       linearizable_timeout: 8s  # for that write; default: 8s; not below `timeout`
       time_to_truth: 20s        # default: 20s
   jobs:
@@ -520,7 +522,7 @@ clusters:
         eu-west: ["https://10.1.0.71:4646", "https://10.1.0.72:4646", "https://10.1.0.73:4646"]
       token: {credential: nomad}             # an ACL token with `agent:read`; default: none is sent
       variable: pointsman       # quorum probe: this variable is written (Nomad 1.4 or later); default: none
-      tls: {ca: tls/nomad-ca.pem}            # as with etcd
+      tls: {ca: tls/nomad-ca.pem}            # `ca`, `cert` and `key` for https
       linearizable_timeout: 8s  # for that write; default: 8s; not below `timeout`
       time_to_truth: 6s         # default: 6s
   orders-db:
@@ -531,7 +533,7 @@ clusters:
       arbitrators: 1            # voters without data (garbd) in each group, which are not probed; default: 0
       user: pointsman           # required; needs SUPER only for a `bootstrap` stage
       password: {credential: orders-db}      # a secret; default: none is sent
-      tls: {ca: tls/db-ca.pem}  # as with etcd; default: clear text. `{}` is TLS with the system's roots
+      tls: {ca: tls/db-ca.pem}  # enables TLS; `{}` uses the system's roots; default: clear text
       time_to_truth: 5s         # time for members to form a new primary component; default: 5s
       linearizable_timeout: 8s  # timeout of the quorum probe; default: 8s; not below `timeout`
   carts-db:
@@ -540,7 +542,7 @@ clusters:
         eu-west: ["db1.eu.example.com:3306", "db2.eu.example.com:3306", "db3.eu.example.com:3306"]
       user: pointsman           # required; needs SELECT on tables of performance_schema
       password: {credential: carts-db}       # a secret; default: none is sent
-      tls: {ca: tls/db-ca.pem}  # as with Galera
+      tls: {ca: tls/db-ca.pem}  # enables TLS, with `ca`, `cert` and `key`; default: clear text
       time_to_truth: 6s         # time for members to agree on a new view; default: 6s
       linearizable_timeout: 5s  # timeout of the quorum probe; default: 5s; not below `timeout`
   returns-db:
@@ -550,7 +552,7 @@ clusters:
         us-east: ["db1.us.example.com:3306"]
       user: pointsman           # required; docs/reference/systems.md lists its privileges
       password: {credential: returns-db}     # a secret; default: none is sent
-      tls: {ca: tls/db-ca.pem}  # as with Galera
+      tls: {ca: tls/db-ca.pem}  # enables TLS, with `ca`, `cert` and `key`; default: clear text
       lag: {max: 1000, for: 30s}             # as with postgres, in transactions
       time_to_truth: 10s        # the cluster is lost after this long without a writer; default: 10s
       silent_means: no_quorum   # as with postgres
@@ -576,7 +578,7 @@ clusters:
         us-east: ["c1.us.example.com:9042", "c2.us.example.com:9042", "c3.us.example.com:9042"]
       user: pointsman           # for PasswordAuthenticator; default: none; only together with `password`
       password: {credential: wishlists}      # a secret
-      tls: {ca: tls/wishlists-ca.pem}        # enables TLS; as with Galera
+      tls: {ca: tls/wishlists-ca.pem}        # enables TLS, with `ca`, `cert` and `key`; default: clear text
       keyspaces:                # required; the keyspaces to monitor, with the consistency level that clients
                                 # use
         wishlists:
@@ -584,11 +586,12 @@ clusters:
                                 # local_serial; default: local_quorum
           datacenter: eu        # used for the local levels; default: that of each region's nodes
           replication: {eu: 3, us: 3}        # default: from the schema that a majority of nodes reports
-      parts_lost_max: 10%       # token ranges that may fail the level; as with rabbitmq
+      parts_lost_max: 10%       # number or percentage of token ranges that may fail the level before the
+                                # cluster is lost; default: 10%
       canary:                   # quorum probe: a read through each node in turn; default: none
         table: pointsman.canary # required; keyspace and table
         column: id              # its primary key, of type int; default: id
-        level: local_quorum     # as above; default: local_quorum
+        level: local_quorum     # consistency level of the read; default: local_quorum
       linearizable_timeout: 12s # for that login and read; default: 12s; not below `timeout`
       time_to_truth: 15s        # how long ranges may fail the level; default: 15s
   cache:
@@ -600,7 +603,7 @@ clusters:
       master: shop              # required; the master's name in the Sentinels
       servers: {user: pointsman, password: {credential: redis}}         # default: no login
       sentinels: {password: {credential: sentinel}}                     # without `user`: default user
-      tls: {ca: tls/redis-ca.pem}            # for both; as with Galera
+      tls: {ca: tls/redis-ca.pem}            # enables TLS for servers and Sentinels; default: clear text
       time_to_truth: 10s        # time allowed for a failover; default: 10s
   wish-counts:
     redis:                      # Redis 7.0, Valkey 7.2 and later: one primary and its replicas
@@ -609,7 +612,7 @@ clusters:
         us-east: ["redis1.us.example.com:6379"]
       user: pointsman           # default: the default user; permissions: docs/how-to/fail-over-redis.md
       password: {credential: redis}          # a secret; default: no login
-      tls: {ca: tls/redis-ca.pem}            # as with Galera
+      tls: {ca: tls/redis-ca.pem}            # enables TLS, with `ca`, `cert` and `key`; default: clear text
       time_to_truth: 40s        # the cluster is lost after this long without a primary; default: 10s, plus
                                 # the Sentinels' `down_after`
       silent_means: no_quorum   # as with postgres
@@ -636,7 +639,7 @@ clusters:
         eu-west: ["c1.example.com:6379", "c2.example.com:6379", "c3.example.com:6379"]
       user: pointsman           # default: the default user
       password: {credential: redis}          # a secret; default: no login
-      tls: {ca: tls/redis-ca.pem}            # as with Galera
+      tls: {ca: tls/redis-ca.pem}            # enables TLS, with `ca`, `cert` and `key`; default: clear text
       parts_lost_max: 10%       # of the slots; default: 10%
       time_to_truth: 10s        # time allowed for a failover; default: 10s
   ledger-db:
@@ -644,7 +647,7 @@ clusters:
       across:                   # base URLs of the members' REST APIs
         eu-west: ["https://pg1.example.com:8008", "https://pg2.example.com:8008"]
         us-east: ["https://pg3.example.com:8008"]
-      tls: {ca: tls/patroni-ca.pem}          # as with etcd
+      tls: {ca: tls/patroni-ca.pem}          # `ca`, `cert` and `key` for https
       time_to_truth: 45s        # Patroni's ttl + loop_wait, plus a margin; default: 45s
   orders-archive:
     mongodb:                    # a MongoDB replica set; list each shard as a separate cluster
@@ -658,7 +661,7 @@ clusters:
       mechanism: scram_sha_256  # or scram_sha_1; default: the strongest that the user has
       without_vote: ["m4.eu.example.com:27017"]  # members with `votes: 0`; default: none
       majority_writes: true     # as with w: "majority"; false: w: 1 is enough; default: true
-      tls: {ca: tls/db-ca.pem}  # as with Galera
+      tls: {ca: tls/db-ca.pem}  # enables TLS, with `ca`, `cert` and `key`; default: clear text
       time_to_truth: 15s        # time allowed for an election; default: 15s
       linearizable_timeout: 5s  # for a linearizable read; default: 5s; not below `timeout`
   orders-archive-again:
@@ -671,8 +674,9 @@ clusters:
       across:                   # base URLs of all nodes' HTTP ports
         eu-west: ["https://c1.eu.example.com:8080", "https://c2.eu.example.com:8080"]
         us-east: ["https://c3.us.example.com:8080"]
-      parts_lost_max: 10%       # of the ranges, as with Kafka; default: 10%
-      tls: {ca: tls/cockroach-ca.pem}        # as with etcd; also used for SQL
+      parts_lost_max: 10%       # number or percentage of ranges that may be unavailable before the cluster is
+                                # lost; default: 10%
+      tls: {ca: tls/cockroach-ca.pem}        # `ca`, `cert` and `key` for https and SQL
       sql:                      # quorum probe: an SQL read; default: none
         port: 26257             # on the same hosts; default: 26257
         user: pointsman         # required; SELECT on the table
@@ -687,8 +691,9 @@ clusters:
       across:                   # base URLs of all masters' HTTP ports
         eu-west: ["http://y1.eu.example.com:7000", "http://y2.eu.example.com:7000"]
         us-east: ["http://y3.us.example.com:7000"]
-      parts_lost_max: 10%       # of the tablets, as with Kafka; default: 10%
-      tls: {ca: tls/yugabyte-ca.pem}         # as with etcd
+      parts_lost_max: 10%       # number or percentage of tablets that may lack a leader before the cluster is
+                                # lost; default: 10%
+      tls: {ca: tls/yugabyte-ca.pem}         # `ca`, `cert` and `key` for https
       timeout: 5s               # default: the interval; a master is slow while another one hangs
       time_to_truth: 12s        # default: 12s
   trolleys:
@@ -696,11 +701,13 @@ clusters:
       across:                   # base URLs of all PDs, at their client port
         eu-west: ["https://pd1.eu.example.com:2379", "https://pd2.eu.example.com:2379"]
         us-east: ["https://pd3.us.example.com:2379"]
-      parts_lost_max: 10%       # of TiKV's regions, as with Kafka; default: 10%
-      tls: {ca: tls/pd-ca.pem, cert: tls/pd-client.pem, key: tls/pd-client.key}    # as with etcd
+      parts_lost_max: 10%       # number or percentage of TiKV regions that may lack a majority before the
+                                # cluster is lost; default: 10%
+      tls: {ca: tls/pd-ca.pem, cert: tls/pd-client.pem, key: tls/pd-client.key}    # `ca`, `cert` and `key`
+                                # for https
       timeout: 4s               # default: 4s, or the interval if that is shorter; PD takes 3s to report that
                                 # it has no leader
-      linearizable_timeout: 8s  # as with etcd; default: 8s
+      linearizable_timeout: 8s  # timeout of the quorum probe; default: 8s
       time_to_truth: 15s        # default: 15s
   settings:
     canary:                     # any store with an HTTP API: each round writes one key and reads it back
@@ -718,7 +725,7 @@ clusters:
       inside: {eu-west: ["http://10.1.0.31:8080/canary"]}
       user: pointsman
       password: {file: secrets/kv}
-      tls: {ca: tls/kv-ca.pem}  # as with etcd
+      tls: {ca: tls/kv-ca.pem}  # `ca`, `cert` and `key` for https
   prices:
     canary_postgres:            # any server with PostgreSQL's protocol: writes and reads this site's row
       across:                   # one address per region, as with postgres; at most 8, and each is written to
@@ -727,16 +734,16 @@ clusters:
       password: {credential: prices}         # of that user, a secret; default: none is sent
       ca: tls/db-ca.pem         # as with postgres
       cert: tls/pointsman.pem   # as with postgres
-      key: tls/pointsman.key
+      key: tls/pointsman.key    # its key, PEM
       table: ops.pointsman_canary            # you create it; default: pointsman_canary
       interval: 5s              # between writes to each address; at least 1s
-      time_to_truth: 15s        # this and all other keys as with canary
+      time_to_truth: 15s        # how long writes may fail; default: 15s
   returns:
-    canary_mysql:               # the same with MySQL's protocol
+    canary_mysql:               # any server with MySQL's protocol: writes and reads this site's row
       inside: {eu-west: ["returns.eu.example.com:3306"]}            # host:port
       user: pointsman           # required
       password: {credential: returns}        # a secret; default: none is sent
-      tls: {ca: tls/db-ca.pem}  # as with Galera
+      tls: {ca: tls/db-ca.pem}  # enables TLS, with `ca`, `cert` and `key`; default: clear text
       table: pointsman.canary   # required; with its database
   baskets:
     canary_redis:               # SET, WAIT and GET of this site's key
@@ -745,15 +752,15 @@ clusters:
                                 # always passes
       user: pointsman           # default: the default user, or no login without `password`
       password: {credential: baskets}
-      tls: {ca: tls/redis-ca.pem}            # as with Galera
+      tls: {ca: tls/redis-ca.pem}            # enables TLS, with `ca`, `cert` and `key`; default: clear text
       key: pointsman/canary/    # key prefix, followed by the site's name; default: pointsman/canary/
   flags:
     canary_etcd:                # a put, and a linearizable read of it
       inside: {eu-west: ["https://10.1.0.1:2379"]}                  # base URLs
-      username: pointsman       # these as with etcd
+      username: pointsman       # with `password`, if etcd has authentication
       password: {credential: etcd}
       tls: {ca: tls/etcd-ca.pem}
-      key: pointsman/canary/    # as with canary_redis
+      key: pointsman/canary/    # key prefix, followed by the site's name; default: pointsman/canary/
   accounts:
     spanner:                    # a commit and a strong read of this site's row, over REST
       across: {eu-west: ["https://spanner.googleapis.com"]}         # base URLs: each region's endpoint, or a
@@ -762,7 +769,7 @@ clusters:
       table: pointsman_canary   # you create it (docs/reference/systems.md); default: pointsman_canary
       service_account: {credential: spanner} # a secret with the JSON key; default: the host's account, from
                                 # its metadata server
-      tls: {ca: tls/spanner-ca.pem}          # as with etcd
+      tls: {ca: tls/spanner-ca.pem}          # `ca`, `cert` and `key` for https
       interval: 10s             # of writes; not below 1s
       time_to_truth: 20s        # default: 20s
   accounts-of-machine:
@@ -780,7 +787,7 @@ clusters:
       inside: {eu-west: [parcels-eu]}        # member names, passed to the program
       argv: [/usr/local/lib/checks/parcels-canary, "{member}"]      # required; the member's name replaces
                                 # {member}, and is also in POINTSMAN_MEMBER
-      env: {TOKEN: {credential: parcels}}    # as with exec
+      env: {TOKEN: {credential: parcels}}    # additional variables: text or secrets
       codes: plain              # as with exec: 0 the value was read back; 1 it was not; others: unknown
   carts:
     dynamodb:                   # one item: PutItem, then GetItem with a consistent read
@@ -793,7 +800,7 @@ clusters:
       access_key_id: {file: secrets/aws-id}        # required; with PutItem and GetItem on the table
       secret_access_key: {file: secrets/aws-key}   # required
       session_token: {file: secrets/aws-token}     # of temporary credentials; default: none
-      tls: {ca: tls/aws-ca.pem} # as with etcd
+      tls: {ca: tls/aws-ca.pem} # `ca`, `cert` and `key` for https
 
 # Alertmanagers whose webhooks send to POST /v1/alertmanager/NAME at `listen.http`.
 # docs/reference/checks.md shows the route to configure. Default: none.
@@ -802,22 +809,22 @@ alertmanagers:
     token: {file: secrets/alertmanager}      # required; a secret, sent as `Authorization: Bearer`
     repeat_interval: 1m         # required; as in the Alertmanager route. Checks are unknown for at least this
                                 # long after a start, so keep it short; 1s to 7d
-    group_interval: 30s         # as in that route; default: 5m, like Alertmanager's; 1s to 7d
+    group_interval: 30s         # the value in the Alertmanager route; default: 5m; 1s to 7d
 
 # Failure domains that serve users.
 regions:
   eu-west:
-    location: {latitude: 53.35, longitude: -6.26}     # as with the site
+    location: {latitude: 53.35, longitude: -6.26}     # what the `nearest` policy measures distances to
     capacity: 100               # in any unit; `check` adds up capacities, and hooks receive the value
     load:                       # how much it carries now, in the unit of `capacity`, which it requires;
                                 # default: none (docs/how-to/measure-load.md)
-      prometheus:               # the source: `prometheus`, or `push` as under us-east
+      prometheus:               # reads the load from Prometheus; use either this or `push`
         url: "https://prometheus.example.com/"        # required; a server, with its prefix if it has one
         query: 'sum(rate(http_requests_total{region="eu-west"}[1m]))'
                                 # required; PromQL; must give exactly one series, with a value of 0 or more
         interval: 15s           # how often the server is queried; default: 15s; 50ms to 1h
         timeout: 5s             # default: 5s, or the interval if that is shorter
-        bearer: {file: secrets/prometheus}            # `bearer`, `basic` and `tls` as in the prometheus check
+        bearer: {file: secrets/prometheus}            # a bearer token, a secret; default: none
         # instead: basic: {user: pointsman, password: {file: secrets/prometheus-password}}
         tls: {ca: tls/ca.pem, cert: tls/probe.pem, key: tls/probe-key.pem}
       target: 80%               # the share of `capacity` that it should not exceed; default: 80%; 10% to 100%
@@ -838,10 +845,10 @@ regions:
             expect: "+PONG"     # must be in the first 16 KiB of the response: text, {hex: …}, {base64: …} or
                                 # {matches: REGEX}; default: nothing is read
             tls:                # enables TLS; `{}` uses all defaults; default: clear text
-              server_name: eu.example.com    # these keys as in the tls check
-              ca: tls/ca.pem
-              cert: tls/probe.pem
-              key: tls/probe-key.pem
+              server_name: eu.example.com    # sent as SNI and verified; default: the host of `address`
+              ca: tls/ca.pem    # trusted CAs, PEM; default: the system's roots
+              cert: tls/probe.pem # client certificate, PEM; default: none; only together with `key`
+              key: tls/probe-key.pem # its key, PEM
             interval: 5s        # between probes; default: defaults.check
             timeout: 2s
             rise: 3
@@ -883,8 +890,9 @@ regions:
             connect: "192.0.2.10:443"        # host:port to connect to instead of the URL's; the host name is
                                 # kept
             ca: tls/ca.pem      # trusted CAs, PEM; default: the system's roots
-            cert: tls/probe.pem # as in tls; not sent to another host after a redirect
-            key: tls/probe-key.pem
+            cert: tls/probe.pem # client certificate, PEM; default: none; only together with `key`; not sent
+                                # to another host after a redirect
+            key: tls/probe-key.pem # its key, PEM
             expect:             # tests of the decoded body; default: none, and the body is not read
               body: {matches: '"status":"(green|yellow)"'}   # a substring, or {contains: TEXT};
                                 # {equals: TEXT}, ignoring surrounding white space; {matches: REGEX};
@@ -896,7 +904,7 @@ regions:
                                 # given tests must hold; default: any reply but 502, 504 and an HTML 503
               status: [200-500] # codes and ranges; default: any
               header: x-app-version          # a header's name, or "NAME: PART OF THE VALUE"; default: none
-              body: '"status":' # as in `expect`; default: any
+              body: '"status":' # a test of the body, written like `expect.body`; default: any
             body_bytes_max: 65536            # bytes of the body that are read; default: 65536; 1 to 16777216
             redirects: 3        # redirects to follow within the timeout, never from https to http; `connect`
                                 # and secrets apply only to this URL's host; default: 0, and a redirect is the
@@ -909,10 +917,10 @@ regions:
             url: "https://eu.example.com:8443"       # required; http (prior knowledge) or https, no path
             service: shop.Cart  # default: the whole server. An unregistered service fails; a server without
                                 # the health service is unknown
-            connect: "192.0.2.10:8443"       # as in http
-            ca: tls/ca.pem
-            cert: tls/probe.pem # as in tls
-            key: tls/probe-key.pem
+            connect: "192.0.2.10:8443"       # host:port to connect to instead of the URL's
+            ca: tls/ca.pem      # trusted CAs, PEM; default: the system's roots
+            cert: tls/probe.pem # client certificate, PEM; default: none; only together with `key`
+            key: tls/probe-key.pem # its key, PEM
         - dns:                  # queries a name server over UDP, and over TCP if the answer is truncated
             server: "192.0.2.53:53"          # required; host or host:port
             name: www.example.com            # required
@@ -939,7 +947,8 @@ regions:
             stale_after: 1m     # ignores series without a newer sample; set it above the scrape interval;
                                 # default: Prometheus's own lookback of 5m, and whole ranges
             bearer: {file: secrets/prometheus}        # a bearer token, a secret; default: none
-            tls: {ca: tls/ca.pem, cert: tls/probe.pem, key: tls/probe-key.pem}     # as with a cluster
+            tls: {ca: tls/ca.pem, cert: tls/probe.pem, key: tls/probe-key.pem}     # `ca`, `cert` and `key`
+                                # for https
             interval: 15s
             monitoring_only: true
         - prometheus:
@@ -1016,14 +1025,14 @@ regions:
           - cluster:            # the long form of a cluster reference
               name: sessions    # required
               weight: 2         # default: 1; at most 1000000
-              monitoring_only: false         # as with every check
+              monitoring_only: false         # true: measured and shown, decides nothing; default: false
           - cluster: {name: locks}
           - tcp:
               address: "10.2.0.9:5432"
               weight: 1         # in a layer with `weights`; default: 1
         at_least: 2             # required total weight of the passing checks
       replication:
-        all: [petstore-db, reports-db]       # the same as a list
+        all: [petstore-db, reports-db]       # all checks must pass, like a plain list
 
 # Lets teams declare services as GlobalService objects in the regions' Kubernetes clusters. See
 # docs/how-to/declare-names-in-kubernetes.md.
@@ -1081,7 +1090,7 @@ services:
         a: [192.0.2.10]         # IPv4; default: none; at most 32 of each type
         aaaa: ["2001:db8::10"]  # IPv6; default: none
         srv: ["0 5 443 storefront"]          # as in a zone file, names relative to the zone; default: none
-        https: ["1 . alpn=h2"]  # the same
+        https: ["1 . alpn=h2"]  # as in a zone file, names relative to the zone; default: none
         txt: ["region=eu-west"] # one record per entry, taken literally; default: none
       us-east:                  # `check` warns if a region lacks a type that others have
         a: [198.51.100.10]
@@ -1241,7 +1250,7 @@ workflows:                      # default: none
     parameters: {service: storefront}
     schedule:                   # one schedule or a list, used in mode `act`; all of its conditions must match
       from: eu-west             # required; the region to leave
-      to: us-east               # the region to move to; default: as above
+      to: us-east               # the region to move to; default: chosen like `activate`
       at: ["10:00"]             # required; times of the day
       zone: Europe/Berlin       # time zone; default: UTC
       weekdays: [mon, tue, wed, thu, fri, sat, sun]      # default: every day
@@ -1276,7 +1285,7 @@ agents:
       endpoints: ["https://etcd-1.example.net:2379", "https://etcd-2.example.net:2379"]    # required
       prefix: /pointsman-agents/               # key prefix; default: /pointsman-agents/; must not be below
                                 # the prefix of `store.etcd`
-      tls: {ca: tls/etcd-ca.pem}               # as for clusters
+      tls: {ca: tls/etcd-ca.pem}               # `ca`, `cert` and `key` for https
       username: pointsman-agents               # default: none; with a password only
       password: {file: secrets/etcd-agents}
     carries: [capacity, database, exec, http, notify, update, wait]  # stage types that run here without

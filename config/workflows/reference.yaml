@@ -137,7 +137,7 @@ stages:                         # required; by name, or a list of stages that ea
     spec:
       for: 5s                   # the duration; use either this or `until`
       while:                    # a condition as under `until`; the stage fails if it stops holding
-        tcp: {address: "us.example.com:443"}     # default: none
+        tcp: {address: "us.example.com:443"}   # the condition holds while the address accepts connections
   promote:
     # database: moves the writer role of a PostgreSQL, MySQL, MariaDB or Redis cluster with `across`.
     agent: database
