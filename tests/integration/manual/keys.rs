@@ -134,6 +134,10 @@ fn section(path: &str, schema: &Value, listed_above: &[Row]) -> String {
     let (mut rows, mut sections) = (Vec::new(), Vec::new());
     let mut pending = Vec::from_iter(children(schema).into_iter().rev());
     while let Some((key, value)) = pending.pop() {
+        // The schema has these keys, but they are valid only in a single check.
+        if path == "defaults" && matches!(key.as_str(), ".check.weight" | ".check.monitoring_only") {
+            continue;
+        }
         let mut name = format!("`{}`", key.trim_start_matches('.'));
         if count_keys(value) > inline_max {
             let path = format!("{path}{key}").trim_start_matches('.').to_owned();
@@ -145,7 +149,7 @@ fn section(path: &str, schema: &Value, listed_above: &[Row]) -> String {
         }
         let text = description(value);
         if !listed_above.iter().any(|row| row[0] == name && (row[2] == text || inherited(text).is_some())) {
-            rows.push([name, types(value), text.to_owned()]);
+            rows.push([name, types(value), inherited(text).unwrap_or(text).to_owned()]);
         }
     }
     let mut parts = vec![table(HEADER, rows)];
