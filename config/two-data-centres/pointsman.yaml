@@ -55,6 +55,16 @@ workflows:
     when:
       - {region: eu-west, turns: [no_quorum, unreachable], for: 10s}
       - {region: us-east, turns: [no_quorum, unreachable], for: 10s}
+    # The failback, in UTC. To keep the writer where it is, drain the other region.
+    schedule: {from: us-east, to: eu-west, if_writer_of: db, at: "03:00"}
+  - file: rejoin.yaml
+    when:
+      - {region: eu-west, returns: db, for: 10s}
+      - {region: us-east, returns: db, for: 10s}
+
+agents:                         # they run the rejoin on the database hosts
+  db-eu-west_1: {url: "https://db1.example.com:8055", ca: agent.pem, token: {file: agent.token}}
+  db-us-east_1: {url: "https://db2.example.com:8055", ca: agent.pem, token: {file: agent.token}}
 
 # Add a channel, so that somebody is notified when a workflow needs an operator:
 # channels: {on-call: {slack: {url: {file: slack.url}}}}

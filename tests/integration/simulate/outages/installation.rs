@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use pointsman_base::Mono;
@@ -13,7 +14,13 @@ use super::scripted::Scripted;
 use crate::simulate::layout::load;
 use crate::simulate::site::{News, Site};
 
-pub const CONFIGURATION: &str = include_str!("../../../../config/two-data-centres/pointsman.yaml");
+/// Without the way back, because the worlds have no remote agents.
+pub static CONFIGURATION: LazyLock<&str> = LazyLock::new(|| {
+    include_str!("../../../../config/two-data-centres/pointsman.yaml")
+        .split_once("    # The failback")
+        .unwrap()
+        .0
+});
 pub const WORKFLOW: &str = include_str!("../../../../config/two-data-centres/failover.yaml");
 const CHANNEL: &str = "channels: {on-call: {webhook: {url: \"http://192.0.2.9/\"}}}\n";
 pub const ROUND_TRIP: Duration = Duration::from_millis(80);

@@ -190,7 +190,7 @@ fn a_restart_neither_repeats_nor_forgets_the_incident_of_a_channel() {
 
 #[test]
 fn a_change_that_ends_the_recovery_is_a_hazard_except_at_a_start() {
-    let old = setup("nyc1", CONFIGURATION, WORKFLOW);
+    let old = setup("nyc1", &CONFIGURATION, WORKFLOW);
     let is_hazard = |old, text: &str, workflow: &str, is_start| {
         let (new, conditions) = (&setup("nyc1", text, workflow), &TrafficConditions::default());
         let change = ConfigChange {
@@ -207,9 +207,9 @@ fn a_change_that_ends_the_recovery_is_a_hazard_except_at_a_start() {
     };
     let without_promotion = WORKFLOW.replace(PROMOTE, "");
     let sorted = without_promotion.clone() + PROMOTE;
-    assert!(is_hazard(&old, CONFIGURATION, &sorted, false));
-    assert!(is_hazard(&old, CONFIGURATION, &without_promotion, false));
-    assert!(is_hazard(&old, CONFIGURATION, &WORKFLOW[..WORKFLOW.find("  dial:").unwrap()], false));
+    assert!(is_hazard(&old, &CONFIGURATION, &sorted, false));
+    assert!(is_hazard(&old, &CONFIGURATION, &without_promotion, false));
+    assert!(is_hazard(&old, &CONFIGURATION, &WORKFLOW[..WORKFLOW.find("  dial:").unwrap()], false));
     assert!(is_hazard(
         &old,
         &CONFIGURATION.replace("[no_quorum, unreachable]", "[unreachable]"),
@@ -217,9 +217,13 @@ fn a_change_that_ends_the_recovery_is_a_hazard_except_at_a_start() {
         false
     ));
 
+    let with_site = |site| CONFIGURATION.replace("\nsites:", &format!("\nsites:\n  {site}"));
+    assert!(is_hazard(&old, &with_site("fra2: {region: eu-west}"), WORKFLOW, false));
+    assert!(!is_hazard(&old, &with_site("ams1: {}"), WORKFLOW, false));
+
     let slower = CONFIGURATION.replace("for: 10s", "for: 30s");
-    let broken = setup("nyc1", CONFIGURATION, &sorted);
-    assert!(!is_hazard(&old, CONFIGURATION, &sorted, true));
+    let broken = setup("nyc1", &CONFIGURATION, &sorted);
+    assert!(!is_hazard(&old, &CONFIGURATION, &sorted, true));
     assert!(!is_hazard(&old, &slower, WORKFLOW, false));
     assert!(!is_hazard(&broken, &slower, &sorted, false));
 }

@@ -119,7 +119,11 @@ pub fn hazards(change: ProposedChange<'_>, limits: ReloadGuard) -> Vec<ChangeHaz
             zone::removed(change, limits),
             geo::hazards(&new.config, limits, &old.world, &new.world),
             protection::hazards(change),
-            if change.is_start { Vec::new() } else { Vec::from_iter(recovery::hazard(old, new)) },
+            if change.is_start {
+                Vec::new()
+            } else {
+                Vec::from_iter(recovery::hazard(old, new).into_iter().chain(recovery::lost_votes(old, new)))
+            },
         ]
         .concat(),
     };

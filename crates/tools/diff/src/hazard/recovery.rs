@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::listed;
-use pointsman_config::SwitchedBy;
-use pointsman_decide::Setup;
+use pointsman_config::{Config, SwitchedBy};
+use pointsman_decide::{Setup, spare_sites};
 use pointsman_sim::predict::rehearse;
 use pointsman_workflow::{Rehearsal, Rehearsals, Survival};
 
@@ -58,6 +58,35 @@ pub(super) fn hazard(old: &Setup, new: &Setup) -> Option<ChangeHazard> {
         names.join(" ").as_bytes(),
         &new.sources.main_file(),
     ))
+}
+
+/// A rehearsal has only one site, so it cannot show that too few sites may vote on a loss.
+pub(super) fn lost_votes(old: &Setup, new: &Setup) -> Option<ChangeHazard> {
+    let before = watched_regions(&old.config);
+    let lost = watched_regions(&new.config)
+        .into_iter()
+        .filter(|(name, can_agree)| !can_agree && before.get(name) == Some(&true));
+    let names = Vec::from_iter(lost.map(|(name, _)| name));
+    let description = format!(
+        "the loss of {} will start no workflow: {} sites must agree, and too few are outside the region",
+        listed(&names),
+        new.config.evidence
+    );
+    (!names.is_empty()).then(|| {
+        ChangeHazard::new(
+            HazardKind::NoRecovery,
+            description,
+            format!("votes {}", names.join(" ")).as_bytes(),
+            &new.sources.main_file(),
+        )
+    })
+}
+
+/// The regions whose loss fires a trigger, and whether the sites can agree on that loss.
+fn watched_regions(config: &Config) -> BTreeMap<&str, bool> {
+    let triggers = config.workflows.iter().flat_map(|it| &it.when).filter(|it| it.is_for_loss());
+    let can_agree = |region| config.store.etcd.is_none() || spare_sites(config, region).is_some();
+    triggers.map(|it| (&**config.regions.name(it.region), can_agree(it.region))).collect()
 }
 
 /// The results by service, so that a renamed workflow is compared too. A workflow without services stands for itself.

@@ -119,6 +119,8 @@ fn as_only_site(setup: &Setup, evidence: Option<Evidence<'_>>) -> Arc<Setup> {
     for use_ in &mut config.workflows {
         use_.when.retain(Trigger::leaves);
         use_.returns.clear();
+        // The prediction must not depend on the time of day.
+        use_.schedules.clear();
     }
     let checks = config.checks.iter_mut().map(|(_, check)| &mut check.schedule);
     for schedule in checks.chain(config.clusters.iter_mut().map(|(_, cluster)| &mut cluster.schedule)) {
