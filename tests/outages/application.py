@@ -96,9 +96,9 @@ class ServersInTurn:
 class Clients:
     """A customer, and a job on each database host. The jobs reveal a writer that is cut off."""
 
-    def __init__(self) -> None:
+    def __init__(self, first_order: int = 1) -> None:
         self.ledger: list[Commit] = []
-        self._orders = itertools.count(1)
+        self._orders = itertools.count(first_order)
         self._stopped = threading.Event()
         self._threads: list[threading.Thread] = []
 

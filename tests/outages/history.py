@@ -2,6 +2,7 @@
 
 import random
 from collections.abc import Callable
+from datetime import UTC, datetime, timedelta
 from functools import partial
 
 import manual
@@ -9,7 +10,7 @@ import network
 from commands import until
 from hosts import Host
 from infrastructure import is_primary
-from installation import CONFIGURATION
+from installation import CONFIGURATION, FAILBACK_TIME
 from lab import Lab, Metrics
 from layouts import STANDBY, WEB_SERVERS, WRITER, Layout, Node
 
@@ -59,13 +60,24 @@ def new_leader(lab: Lab, _: random.Random) -> None:
 
 
 def failback(lab: Lab, _: random.Random) -> None:
-    """A planned failover, and the way back as in docs/how-to/fail-back.md."""
-    site = lab.sites[0]
-    for source, target in [(WRITER, STANDBY), (STANDBY, WRITER)]:
-        site.shell(f"pointsman workflow run failover --from {source.place.value} --reason 'planned move'")
+    """A planned failover and the way back, as `init` prints them."""
+    *moves, release = lab.first_test
+    for move, target in zip(moves, [STANDBY, WRITER], strict=True):
+        lab.sites[0].shell(move)
         until(f"{target.name} to be promoted", partial(is_primary, lab.hosts[target]), seconds=120, interval=5)
         lab.until_calm()
-    site.shell(manual.code_block(site, "fail-back", "region release"))
+    lab.sites[0].shell(release)
+
+
+def await_failback(lab: Lab) -> None:
+    """The hosts share this machine's clock, so the schedule is moved instead."""
+    lab.until_calm()
+    soon = f"{datetime.now(UTC) + timedelta(seconds=80):%H:%M}"
+    for site in lab.sites:
+        site.write(CONFIGURATION, manual.edited(site.read(CONFIGURATION), {f'"{FAILBACK_TIME}"': f'"{soon}"'}))
+        site.shell("pointsman reload")
+    until("the scheduled failback", partial(is_primary, lab.hosts[WRITER]), seconds=180, interval=5)
+    lab.until_calm()
 
 
 def choose(layout: Layout, choices: random.Random) -> list[Event]:

@@ -76,37 +76,33 @@ def start_postgresql(lab: Lab) -> None:
 
 def configure_server(host: Host) -> None:
     host.shell("systemctl enable --no-reload postgresql")
-    settings = manual.code_block(host, "fail-over-postgresql", "wal_receiver_timeout")
-    host.write(
-        "/etc/postgresql/15/main/conf.d/local.conf", f"listen_addresses = '*'\nshared_buffers = 16MB\n{settings}"
-    )
+    host.write("/etc/postgresql/15/main/conf.d/local.conf", "listen_addresses = '*'\nshared_buffers = 16MB\n")
     rules = [f"all app {NETWORK} trust", f"all all {NETWORK} scram-sha-256", f"replication all {NETWORK} scram-sha-256"]
     host.append("/etc/postgresql/15/main/pg_hba.conf", "".join(f"host {rule}\n" for rule in rules))
     host.shell("install -o postgres -m 600 /dev/stdin ~postgres/.pgpass", stdin=f"*:*:*:replicator:{PASSWORD}\n")
+
+
+def change_postgresql(lab: Lab, settings: str) -> None:
+    for host in lab.databases:
+        host.write("/etc/postgresql/15/main/conf.d/failover.conf", settings)
+        host.shell(f"systemctl restart {POSTGRESQL_UNIT}")
 
 
 def is_primary(host: Host) -> bool:
     return host.shell(f"{PSQL} -c 'SELECT pg_is_in_recovery()'", check=False).strip() == "f"
 
 
-def etcd_url(site: Host, port: int = 2379) -> str:
-    return f"http://{site.node.address}:{port}"
+def etcd_url(site: Host) -> str:
+    return f"http://{site.node.address}:2379"
 
 
-def start_etcd(lab: Lab) -> None:
+def start_etcd(lab: Lab, settings: str) -> None:
+    """`settings` has a common paragraph, and one for each site."""
+    common, *own = settings.split("\n\n")
+
     def start_member(site: Host) -> None:
-        settings = {
-            "NAME": site.node.name,
-            "LISTEN_CLIENT_URLS": etcd_url(site),
-            "ADVERTISE_CLIENT_URLS": etcd_url(site),
-            "LISTEN_PEER_URLS": etcd_url(site, 2380),
-            "INITIAL_ADVERTISE_PEER_URLS": etcd_url(site, 2380),
-            "INITIAL_CLUSTER": ",".join(f"{peer.node.name}={etcd_url(peer, 2380)}" for peer in lab.sites),
-            # Halves the idle load. The election timeout keeps its default.
-            "HEARTBEAT_INTERVAL": "200",
-            "AUTO_COMPACTION_RETENTION": "1h",
-        }
-        site.write("/etc/default/etcd", "".join(f"ETCD_{key}={value}\n" for key, value in settings.items()))
+        # The interval halves the idle load. The election timeout keeps its default.
+        site.write("/etc/default/etcd", f"ETCD_HEARTBEAT_INTERVAL=200\n{common}\n{own[lab.sites.index(site)]}\n")
         site.shell("systemctl enable --no-reload etcd; systemctl start etcd")
 
     in_parallel(start_member, lab.sites)

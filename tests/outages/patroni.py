@@ -6,6 +6,7 @@ import infrastructure
 from commands import until
 from hosts import Host
 from infrastructure import PASSWORD, PSQL
+from installation import run_init
 from lab import POSTGRESQL_UNIT, Lab
 from layouts import STANDBY, WRITER
 
@@ -58,8 +59,10 @@ def configuration(lab: Lab, host: Host) -> dict[str, object]:
 
 
 def install(lab: Lab) -> None:
-    """Patroni adopts the servers, so they have the same settings as under Pointsman."""
-    infrastructure.start_etcd(lab)
+    """Patroni adopts the servers. They and etcd get the same settings as under Pointsman."""
+    postgresql, etcd = (step["settings"] for step in run_init(lab) if step["settings"])
+    infrastructure.change_postgresql(lab, postgresql)
+    infrastructure.start_etcd(lab, etcd)
     for host in lab.databases:
         host.write("/etc/patroni/config.yml", json.dumps(configuration(lab, host)))
         host.shell(f"systemctl disable --no-reload postgresql; systemctl stop {POSTGRESQL_UNIT}")

@@ -21,7 +21,7 @@ import network
 import patroni
 import proxies
 from application import Clients, ServersInTurn, order_by_name, start_web_server
-from commands import StepError, in_parallel, run, until
+from commands import StepError, expect, in_parallel, run, until
 from evidence import Evidence, Page, Prediction, printed_bound
 from hosts import CGROUPS, Host
 from installation import install
@@ -138,6 +138,16 @@ class Play:
             interruption=interruption,
             prediction=prediction,
         )
+
+    def play_failback(self, evidence: Evidence) -> None:
+        logging.info("FAILBACK")
+        self.clients = Clients(first_order=10**9)
+        self.clients.start(order_by_name)
+        history.await_failback(self.lab)
+        until("the customer to return", lambda: self.clients.serving_region() is WRITER.place)
+        self.clients.stop()
+        committed = {commit.order for commit in self.clients.ledger} | (evidence.rows or set())
+        expect("the failback to keep all commits", committed <= (self.rows() or set()))
 
     def watch_outage(self, fault: float, bound: float) -> None:
         """Returns when the clients have moved, have stayed for long enough, or have no prospect of a writer."""
@@ -270,6 +280,8 @@ def main(seed: str, name: str, layout: str, image: str, directory: str, peer: st
         play.play_history()
         evidence = play.play_outage()
         verdict = judge(evidence, trial.right, trial.scenario.cause) if trial.right else Verdict({}, measure(evidence))
+        if trial.scenario.fails_back and not peer and not verdict.findings:
+            play.play_failback(evidence)
     except StepError as error:
         verdict = Verdict({Flag.ERROR: str(error)})
     finally:

@@ -49,6 +49,8 @@ class Scenario:
     commands: tuple[str, ...] = ()
     # Adds the recipes of config/proxies as clients. Their reload replaces the history.
     proxies: bool = False
+    # After the repair, the old writer must rejoin and get its role back without an operator.
+    fails_back: bool = False
     known: tuple[KnownFailure, ...] = ()
 
 
@@ -81,7 +83,7 @@ SCENARIOS = [
         health=(Health.WEB,),
     ),
     Scenario("writer-frozen", faults.writer_frozen, FAIL_OVER, WRITER_IS_SILENT),
-    Scenario("writer-cut-off", faults.writer_cut_off, FAIL_OVER, WRITER_IS_SILENT),
+    Scenario("writer-cut-off", faults.writer_cut_off, FAIL_OVER, WRITER_IS_SILENT, fails_back=True),
     Scenario(
         "writer-killed-after-blip",
         faults.writer_killed,
@@ -197,7 +199,7 @@ SCENARIOS = [
     Scenario("password-rotated", credentials.password_rotated, (Outcome.STAY, None), "password"),
     Scenario("check-mistyped", faults.check_mistyped, (Outcome.DOUBT, None), "check that has never passed"),
     Scenario("daemon-starved", faults.leader_starved, (None, Outcome.STAY), layouts=(Layout.ONE_SITE,)),
-    Scenario("writer-region-power-cut", powered_off(Place.EU_WEST), FAIL_OVER, WRITER_REGION_IS_LOST),
+    Scenario("writer-region-power-cut", powered_off(Place.EU_WEST), FAIL_OVER, WRITER_REGION_IS_LOST, fails_back=True),
     Scenario("writer-region-cut-off", cut_off(Place.EU_WEST), FAIL_OVER, WRITER_REGION_IS_LOST),
     Scenario("standby-region-power-cut", powered_off(Place.US_EAST), STAY, STANDBY_REGION_IS_LOST),
     Scenario("site-power-cut", powered_off(outer_site), STAY, SITE_IS_AWAY, layouts=SEVERAL_SITES),

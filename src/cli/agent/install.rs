@@ -155,9 +155,10 @@ impl<'a> Installer<'a> {
         let quote = |word: &str| pointsman_workflow::quoted(word).into_owned();
         let (account, state) = (&self.server.account, quote(&format!("{}-state", host.work.display())));
         Ok(format!(
-            "keep this running as {}:{}: {} --state {state}",
+            "keep this running as {}:{}: env -C {} {} --state {state}",
             account.user(),
             account.group(),
+            quote(&self.directory.to_string_lossy()),
             self.command(quote)?
         ))
     }
@@ -173,6 +174,7 @@ impl<'a> Installer<'a> {
             name = self.given.name,
             command = self.command(quoted)?,
             state = state,
+            directory = self.directory.to_string_lossy().replace('%', "%%"),
             user = account.user(),
             group = account.group(),
             writable = quoted(&writable.to_string_lossy()),

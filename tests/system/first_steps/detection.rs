@@ -14,7 +14,7 @@ fn init(at: &Path, [eu, us]: [u16; 2], login: &str) -> CommandOutput {
     run(
         at,
         &format!(
-            "pointsman init database -o json --name shop.gtm.example.com --region eu=127.0.0.1 --region us=127.0.0.2 --check http://a:1/ \
+            "pointsman init database --no-rejoin -o json --name shop.gtm.example.com --region eu=127.0.0.1 --region us=127.0.0.2 --check http://a:1/ \
          --name-server a=127.0.0.1 --resolver 127.0.0.1:1 --database eu=127.0.0.1:{eu} --database us=127.0.0.1:{us} {login}"
         ),
     )
@@ -41,7 +41,7 @@ fn assert_workflow_becomes_ready(at: &Path) {
 }
 
 #[test]
-fn postgres_must_be_one_unmanaged_writer_with_its_standby() {
+fn postgres_must_be_one_writer_with_its_standby() {
     let ([writer, standby], other) = (Postgres::replicated(["a", "b"]), Postgres::stranger("c"));
     let scratch = Scratch::new("detect");
     let refuses = |ports, login, named: &str| {
@@ -66,7 +66,7 @@ fn postgres_must_be_one_unmanaged_writer_with_its_standby() {
     until("the session", PATIENCE, || {
         writer.sql("SELECT application_name FROM pg_stat_activity").contains("Patroni")
     });
-    refuses([writer.port, standby.port], "--login web", "`patroni`");
+    refuses([writer.port, standby.port], "--login web", "--patroni-port");
 }
 
 fn mysql_is_set_up(kind: &mysql_pair::Kind, system: &str) {
@@ -115,6 +115,6 @@ fn redis() {
 
     let _sentinel = primary.sentinel();
     until("Sentinel to be found", PATIENCE, || {
-        init(Scratch::new("detect").path(), ports, &login).err.contains("`sentinels`")
+        init(Scratch::new("detect").path(), ports, &login).err.contains("--sentinel")
     });
 }

@@ -53,7 +53,7 @@ fn the_shipped_example_is_what_init_writes() {
     succeed(
         scratch.path(),
         &format!(
-            "pointsman init {DATABASE} postgres {COMMON} {TWO} --witness lon1 && rm db.password create-user.sql"
+            "pointsman init {DATABASE} postgres {COMMON} {TWO} --witness lon1 && rm *.password create-user.sql agent.*"
         ),
     );
     let shipped = pointsman_workflow::quoted(shipped.to_str().unwrap());
@@ -92,6 +92,10 @@ fn bad_options_are_named_and_leave_no_file() {
         (format!("{website} --zone tm.example.com"), "--zone"),
         (format!("{website} --system redis"), "--system"),
         (website.replace("shop.gtm.", ""), "--zone"),
+        (website.replace("shop.gtm.example.com", "example.co.uk"), "--zone"),
+        (format!("{website} --failback 03:00"), "--failback"),
+        (format!("{website} --channel '#ops'"), "--channel"),
+        (format!("{DATABASE} redis {COMMON} {ONE} --failback 3pm"), "03:00"),
         (website.replace("lon1", "shop"), "--name"),
         (website.replace("192.0.2.10", "192.0.2.300"), "192.0.2.300"),
         (website.replace("us-east", "'a;b'"), "a;b"),
@@ -119,6 +123,8 @@ fn no_file_is_overwritten_and_the_password_is_private() {
         let password = fs::read_to_string(at.join(format).join("db.password")).unwrap();
         assert!(printed.contains("CREATE ROLE") && !printed.contains(password.trim()));
         assert_eq!(succeed(&at.join(format), "stat -c %a $(grep -l -f db.password *)").out, "600\n600\n");
+        let public = succeed(&at.join(format), "find * -perm /077 ! -name '*.yaml' ! -name '*.zone'").out;
+        assert_eq!(public, "agent.pem\nparent-records.txt\n");
         password
     });
     assert_ne!(passwords[0], passwords[1]);
@@ -161,9 +167,30 @@ fn a_name_in_the_main_domain_becomes_a_cname_and_is_checked_as_clients_see_it() 
 }
 
 #[test]
+fn a_channel_gets_its_kind_from_its_secret() {
+    for (secret, kind) in [
+        ("https://hooks.slack.com/services/T/B/x", "slack"),
+        ("https://ops.example.com/x", "webhook"),
+        (&*"a1".repeat(16), "pagerduty"),
+    ] {
+        let scratch = Scratch::new("init");
+        let printed =
+            succeed(scratch.path(), &format!("pointsman init website {COMMON} {ONE} --channel {secret}")).out;
+        assert!(printed.contains("channel test on-call") && !printed.contains(secret), "{printed}");
+        assert_eq!(succeed(scratch.path(), &format!("stat -c %a $(grep -lF {secret} *)")).out, "600\n");
+        succeed(
+            scratch.path(),
+            &format!(
+                "grep '^channels: .*{kind}' pointsman.yaml && pointsman -c pointsman.yaml check --secrets"
+            ),
+        );
+    }
+}
+
+#[test]
 fn answers_outlast_a_server_that_cannot_be_reached() {
     let scratch = Scratch::new("init");
-    let answers = "database shop.example.com eu=127.0.0.1 us=127.0.0.2 '' a=127.0.0.1 127.0.0.1:1 127.0.0.1:2 '' '~/pw'";
+    let answers = "database shop.example.com eu=127.0.0.1 us=127.0.0.2 '' a=127.0.0.1 127.0.0.1:1 127.0.0.1:2 '' '~/pw' '' ''";
     let terminal = "HOME=$PWD script -qc 'pointsman init' /dev/null";
     let shown = run(scratch.path(), &format!("echo x > pw; printf '%s\\n' {answers} | {terminal}")).out;
     let line = shown.lines().find(|line| line.contains("pointsman init database")).expect(&shown);

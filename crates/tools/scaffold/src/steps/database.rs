@@ -99,17 +99,20 @@ impl Blueprint {
                 continue;
             }
             let mut text = "install the package, and copy this directory to the same path. \
-                Unless the host is a site, run `systemctl disable --now pointsman`. Then run this as root."
+                Unless the host is a site, run `systemctl disable --now pointsman`."
                 .to_owned();
             let mut command = format!("chown {user} {}", secrets_of(files, Reader::DatabaseHost));
             if let Some(Agent { name, address, .. }) = agent {
                 text += &format!(" The sites must reach the agent at port {}.", address.port);
+                if database.patroni.is_none() {
+                    text += " The agent needs polkit to restart the server.";
+                }
                 command += &format!(" &&\n  {} agent install {name}{}", self.program(), self.site_option());
                 if database.servers.iter().filter(|it| it.address.host == address.host).count() > 1 {
                     command += &format!(" --member '{}'", server.address);
                 }
             }
-            steps.push(UserStep::on(server, &text, command));
+            steps.push(UserStep::on(server, &(text + " Then run this as root."), command));
         }
         steps
     }
