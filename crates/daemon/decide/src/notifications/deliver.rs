@@ -18,10 +18,12 @@ use crate::notifications::Notices;
 use crate::situation::Situation;
 use crate::situation::nodes::Nodes;
 use crate::storage::Storage;
+use crate::workflows::schedule::SCHEDULE;
 
 impl Notices {
     /// Queues notifications of ended executions. The channels are notified if an execution failed, moved something
-    /// after a flip, or had a question that was sent. The trace collector gets every execution.
+    /// after a flip, moved a writer on a schedule, or had a question that was sent.
+    /// The trace collector gets every execution.
     pub(crate) fn note_ends(&mut self, setup: &Setup, storage: &mut Storage, ended: &[ExecutionView]) {
         self.stale = true;
         let config = &setup.config;
@@ -37,10 +39,13 @@ impl Notices {
             let notified = view.stages.iter().any(|stage| stage.agent == "notify" && stage.attempts > 0);
             let moved = view.moves.iter().any(|moved| moved.done.is_some());
             let has_dialled = view.moves.iter().any(|it| matches!(it.what, Moved::Service(_)));
+            let is_failback = matches!(&view.cause, Cause::Person(by) if by.who == SCHEDULE)
+                && view.moves.iter().any(|it| !matches!(it.what, Moved::Service(_)));
             let concerns_people = view.state == State::Failed
                 || (moved
                     && !notified
                     && (matches!(view.cause, Cause::Flip { .. })
+                        || is_failback
                         || (view.cause.is_automatic() && has_dialled)))
                 || asked
                 || self.delivered.contains_key(id);
@@ -320,6 +325,7 @@ fn cause(view: &ExecutionView) -> String {
         Cause::Flip { region, health, why, .. } => {
             format!("\nIt started because {region} turned {health}: {why}")
         }
+        Cause::Person(by) if by.who == SCHEDULE => format!("\nIt started because {}", by.why),
         Cause::Person(_) => String::new(),
     }
 }

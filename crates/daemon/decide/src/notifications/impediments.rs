@@ -8,6 +8,7 @@ use std::time::Duration;
 use pointsman_base::{GroupId, Health, Mono, Now, RegionId};
 use pointsman_cluster::LinearizableResult;
 use pointsman_config::Mode;
+use pointsman_workflow::ExecutionId;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -24,6 +25,8 @@ const KEY: &str = "impediments";
 const NOTIFY_AFTER: Duration = Duration::from_secs(60);
 /// For impediments that clients suffer from. A site that has just started reaches etcd sooner.
 const NOTIFY_SOON_AFTER: Duration = Duration::from_secs(5);
+/// An agent that starts after its server can miss the first attempts.
+const HARMLESS_ATTEMPTS: u32 = 2;
 const REVIEW_EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -41,6 +44,8 @@ enum Impediment {
     Outdated,
     /// A promotion has not ended, and the writer's region is lost.
     Promotion,
+    /// This workflow's attempts to rejoin this region keep failing.
+    Rejoin(String, String),
     /// Services do not follow this database.
     Stranded(String),
     /// This workflow's own checks fail, and it shares its database.
@@ -111,7 +116,7 @@ impl Impediments {
             })
             .collect();
         for (impediment, why) in situation
-            .impediments()
+            .impediments(time)
             .into_iter()
             .chain(channels)
             .chain(situation.sharing_impediments(triggers, evacuations, time))
@@ -153,7 +158,7 @@ impl Impediment {
         let notice = Notice::new(&self.incident(site), state, message, has_ended);
         match self {
             Self::Stranded(cluster) | Self::ManyTied(cluster) => notice.for_database(cluster),
-            Self::Tied(workflow) => notice.for_workflow(workflow),
+            Self::Tied(workflow) | Self::Rejoin(workflow, _) => notice.for_workflow(workflow),
             Self::Channel(channel) => Notice { recipients: Recipients::Except(channel.clone()), ..notice },
             _ => notice,
         }
@@ -163,6 +168,7 @@ impl Impediment {
         match self {
             Self::Channel(channel) => format!("channel-{channel}"),
             Self::Disk => format!("disk-{site}"),
+            Self::Rejoin(workflow, region) => format!("rejoin-{workflow}-{region}-{site}"),
             Self::Stranded(cluster) => format!("stranded-{cluster}-{site}"),
             Self::Tied(workflow) => format!("tied-{workflow}-{site}"),
             Self::ManyTied(cluster) => format!("many-tied-{cluster}-{site}"),
@@ -179,6 +185,7 @@ impl Impediment {
                 format!("Questions and alerts may not reach the channel `{channel}`: {why}")
             }
             Self::Stranded(_) | Self::Tied(_) | Self::ManyTied(_) => why.to_owned(),
+            Self::Rejoin(_, region) => format!("{region} may have no standby for the next failover: {why}"),
             Self::Promotion => format!("Clients are still waiting for a failover: {why}"),
             Self::Outdated => format!("Clients that reach only {site} fail: {why}"),
             Self::Disk => format!(
@@ -196,6 +203,7 @@ impl Impediment {
     fn describe_end(&self, site: &str) -> String {
         match self {
             Self::Channel(channel) => format!("The channel `{channel}` no longer fails."),
+            Self::Rejoin(workflow, region) => format!("{site} no longer retries `{workflow}` for {region}."),
             Self::Promotion => format!("{site} no longer waits for a promotion."),
             Self::Stranded(name) | Self::Tied(name) | Self::ManyTied(name) => {
                 format!("{site} no longer waits for an order to move `{name}`.")
@@ -209,7 +217,7 @@ impl Impediment {
 }
 
 impl Situation<'_> {
-    fn impediments(&self) -> Vec<(Impediment, String)> {
+    fn impediments(&self, now: Now) -> Vec<(Impediment, String)> {
         let config = &self.setup.config;
         let disk = self.storage.disk_trouble();
         let mut all = Vec::from_iter(disk.map(|why| (Impediment::Disk, why.to_owned())));
@@ -234,6 +242,7 @@ impl Situation<'_> {
             });
             all.extend(heartbeats);
             all.extend(self.awaited_promotion().map(|why| (Impediment::Promotion, why)));
+            all.extend(self.engine.open().iter().filter_map(|id| self.failing_rejoin(id, now)));
         }
         all
     }
@@ -248,6 +257,18 @@ impl Situation<'_> {
                 format!("{id} has not promoted `{cluster}` in {} yet. Read that server's log, and the output of `pointsman workflow show {id}`.", plan.activate)
             })
         })
+    }
+
+    fn failing_rejoin(&self, id: &ExecutionId, now: Now) -> Option<(Impediment, String)> {
+        self.engine.plan(id).filter(|plan| plan.only_rejoins())?;
+        // A question has its own message.
+        let view = self.engine.execution(&id.0, now).filter(|it| it.decisions.is_empty())?;
+        let stage = view.stages.iter().find(|it| it.attempts > HARMLESS_ATTEMPTS && it.ended.is_none())?;
+        let why = format!(
+            "it has not rejoined in {} attempts. `pointsman workflow show {id}` says why.",
+            stage.attempts
+        );
+        Some((Impediment::Rejoin(view.workflow, view.activate), why))
     }
 
     fn heartbeat_trouble(&self, group: GroupId) -> Option<String> {
