@@ -2,6 +2,7 @@
 
 use std::ffi::OsStr;
 use std::fs;
+use std::net::UdpSocket;
 use std::path::{Path, PathBuf};
 
 use pointsman_agent::{ServerProcess, ServerProgram};
@@ -56,6 +57,13 @@ pub(super) struct LocalServer<'a> {
 
 impl<'a> LocalServer<'a> {
     pub fn find(configured: ConfiguredServer<'a>, given: &AgentInstallation) -> Result<Self, String> {
+        if given.member.is_none() && !is_here(configured.address) {
+            return Err(format!(
+                "{} belongs to the server {1}, which is not an address of this host. Run this command on that \
+                 server's host; if the address is translated, add `--member {1}`",
+                given.name, configured.address
+            ));
+        }
         let process = running(&configured, given.data.as_deref())?;
         let hidden =
             || format!("cannot inspect the server's process {}: run this command as root", process.id());
@@ -119,6 +127,10 @@ impl<'a> LocalServer<'a> {
         let named = line.split('\0').find_map(|word| word.strip_prefix("--defaults-file="));
         named.unwrap_or(if Path::new(DEBIAN).exists() { DEBIAN } else { "/etc/my.cnf" }).to_owned()
     }
+}
+
+fn is_here(address: &HostPort) -> bool {
+    UdpSocket::bind((address.host.as_str(), 0)).is_ok()
 }
 
 fn running(configured: &ConfiguredServer<'_>, data: Option<&Path>) -> Result<ServerProcess, String> {

@@ -33,7 +33,10 @@ pub(super) async fn servers(
     let each = servers.iter().map(async |server| {
         let found = detector.inspect(server.address(), given.system).await;
         found.map(|found| (server.clone(), found)).map_err(|failure| {
-            let fix = match failure.class {
+            if given.databases.iter().all(|it| it.address() != server.address()) {
+return Exit::Missing(format!("Patroni's member {}: {failure}\nStart it, or let this machine log in there. Nothing was written.", server.address()));
+}
+let fix = match failure.class {
                 FailureClass::Denied => "Name an existing user with --login and --password-file",
                 _ => "Correct the option or start the server",
             };

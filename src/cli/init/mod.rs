@@ -67,9 +67,11 @@ fn write(common: &Common, arguments: InitArguments) -> Done {
             ApplicationKind::Database(runtime.block_on(database(&arguments, &answers))?.into())
         }
     };
-    let database = match &application {
-        ApplicationKind::Database(it) if !arguments.offline => Some((it.system(), it.writer().clone())),
-        _ => None,
+    let (database, patroni_members) = match &application {
+        ApplicationKind::Database(it) if !arguments.offline => {
+            (Some((it.system(), it.writer().clone())), it.patroni_members())
+        }
+        _ => (None, Vec::new()),
     };
     let has_address = !arguments.offline
         && answers.name_servers.iter().any(|it| UdpSocket::bind((it.address(), 0)).is_ok());
@@ -94,7 +96,7 @@ fn write(common: &Common, arguments: InitArguments) -> Done {
         runtime.block_on(detect::failing_checks(&setups[0].config))
     };
     let steps = blueprint.steps(&files);
-    let summary = Summary { directory, database, failing_checks, files, steps };
+    let summary = Summary { directory, database, patroni_members, failing_checks, files, steps };
     match common.output {
         Output::Json => print_json(&summary.json()),
         Output::Text => print(&summary.to_string()),

@@ -58,6 +58,9 @@ async fn members(access: &PatroniAccess, api: &HostPort) -> Result<Vec<ListedMem
         members.ok_or("it does not list its members; check `patronictl list` and --patroni-port")?;
     // Patroni checks the login, and then rejects the empty change.
     match ask(access, api, Method::PATCH, "config", "{}").await?.status {
+        StatusCode::UNAUTHORIZED if access.login.is_some() => {
+            Err("it rejects the login of --patroni-user and --patroni-password-file".to_owned())
+        }
         StatusCode::UNAUTHORIZED => {
             Err("give the login of `restapi.authentication` with --patroni-user and --patroni-password-file"
                 .to_owned())

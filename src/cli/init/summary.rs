@@ -11,6 +11,7 @@ pub(super) struct Summary {
     pub directory: PathBuf,
     /// The detected system and its writer.
     pub database: Option<(System, HostPort)>,
+    pub patroni_members: Vec<String>,
     pub failing_checks: Vec<String>,
     pub files: Vec<File>,
     pub steps: Vec<UserStep>,
@@ -21,6 +22,7 @@ impl Summary {
         json!({
             "directory": self.directory.to_string_lossy(),
             "database": self.database.as_ref().map(|(system, writer)| json!({"system": system, "writer": writer.to_string()})),
+            "patroni_members": self.patroni_members,
             "failing_checks": self.failing_checks,
             "files": self.files.iter().map(|file| &file.name).collect::<Vec<_>>(),
             "steps": self.steps,
@@ -35,6 +37,13 @@ impl fmt::Display for Summary {
                 f,
                 "Found {system}, with the writer at {writer}. Nothing was changed on the servers.\n"
             )?;
+        }
+        if !self.patroni_members.is_empty() {
+            writeln!(
+                f,
+                "Patroni lists these members. It omits one that is down, so add any other to `across`:"
+            )?;
+            writeln!(f, "  {}\n", self.patroni_members.join("\n  "))?;
         }
         writeln!(f, "Wrote to {}:", self.directory.display())?;
         let width = self.files.iter().map(|file| file.name.len()).max().unwrap_or(0);

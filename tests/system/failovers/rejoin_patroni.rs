@@ -362,10 +362,13 @@ fn a_region_that_patroni_cannot_rewind_gets_a_copy() {
 #[ignore = "long: waits for an election, and until Patroni's time to rewind is over"]
 fn a_member_of_a_cluster_across_regions_is_saved_and_reinitialised() {
     let mut cluster = first_cluster();
-    cluster.patronictl("patronictl edit-config --set postgresql.use_pg_rewind=false");
     let mut hosts = [0, 1].map(|member| PatroniHost::start(&cluster, member));
     let servers = cluster.addresses.clone();
     let world = daemon([&servers[..1], &servers[1..]], &hosts, "spans_regions: true", ON_RETURN, ("", 60));
+    let fix = "patronictl edit-config --set postgresql.use_pg_rewind=false";
+    until("the warning", PATIENCE, || world.cli(&["workflow", "ready"]).out.contains(fix));
+    cluster.patronictl(fix);
+    until("its end", PATIENCE, || !world.cli(&["workflow", "ready"]).out.contains("use_pg_rewind"));
     assert_identical(&cluster, &servers);
     cluster.kill_member(1);
     until("the standby to be gone", PATIENCE, || sql(&servers[1], "SELECT 1").is_err());

@@ -188,6 +188,18 @@ fn a_channel_gets_its_kind_from_its_secret() {
 }
 
 #[test]
+fn an_agent_is_not_installed_on_another_host() {
+    let scratch = Scratch::new("init");
+    succeed(
+        scratch.path(),
+        &format!("pointsman init {DATABASE} postgres {COMMON} {ONE}")
+            .replace("db1.example.com", "192.0.2.77"),
+    );
+    let output = run(scratch.path(), "pointsman -c pointsman.yaml agent install db-eu-west_1 --no-service");
+    assert!(output.code == Some(1) && output.err.contains("--member 192.0.2.77:5432"), "{output}");
+}
+
+#[test]
 fn answers_outlast_a_server_that_cannot_be_reached() {
     let scratch = Scratch::new("init");
     let answers = "database shop.example.com eu=127.0.0.1 us=127.0.0.2 '' a=127.0.0.1 127.0.0.1:1 127.0.0.1:2 '' '~/pw' '' ''";

@@ -225,6 +225,15 @@ impl DatabaseServers {
         Ok(Self { system, servers, writer, has_tls: false, ca, patroni: None, sentinels: None })
     }
 
+    /// The members, if Patroni runs them.
+    pub fn patroni_members(&self) -> Vec<String> {
+        self.patroni
+            .iter()
+            .flat_map(|_| &self.servers)
+            .map(|it| format!("{}={}", it.region, it.address))
+            .collect()
+    }
+
     /// What the servers are.
     pub fn system(&self) -> System {
         self.system

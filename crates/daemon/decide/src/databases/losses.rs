@@ -104,9 +104,13 @@ impl Losses {
             } else {
                 format!(", and it lacks at least {}", amounts.join(" and "))
             };
+            let unless = match op.patroni.as_ref().is_some_and(|it| it.spans_regions) {
+                true => ", unless Patroni discards those commits first",
+                false => "",
+            };
             let message = format!(
                 "Recent writes to `{cluster}` may be lost: {execution} promoted {} without an operator{lack}. The exact \
-                 loss is counted when the old writer can be reached.\n{detail}",
+                 loss is counted when the old writer can be reached{unless}.\n{detail}",
                 op.region,
             );
             notices.push(LossMessage { incident: incident("estimate"), message, harmless });

@@ -60,7 +60,9 @@ fn among(nodes: &[DatabaseNode], says: &[Option<bool>]) -> Leadership {
         .enumerate()
         .filter(|(id, node)| first(&node.region, true).is_none() && first(&node.region, false) == Some(*id));
     let failure = |region| {
-        Failure::refused(format!("Patroni has no leader in {region}, and may choose one at any time"))
+        Failure::refused(format!(
+            "Patroni has no leader in {region} among the configured servers, and may choose one at any time"
+        ))
     };
     Leadership {
         passive: passive.collect(),

@@ -26,6 +26,12 @@ postgresql:
 
 const PATRONI_REWIND: &str = "  use_pg_rewind: true   # otherwise a rejoin copies all data; Patroni's own rewinds save no lost commits\n";
 
+const PATRONI_KEEP: &str =
+    "  # Otherwise Patroni discards the commits of a former leader before the rejoin can save them.
+  use_pg_rewind: false
+  remove_data_directory_on_diverged_timelines: false
+";
+
 const MYSQL: &str = "# In the option file of every server:\nread_only = ON\nlog_slave_updates = ON\n";
 
 const MYSQL_DATA: &str = "\
@@ -80,7 +86,7 @@ impl Blueprint {
     fn server_settings(&self, database: &DatabaseServers) -> String {
         let (always, for_rejoin): (_, &[_]) = match (database.system, &database.patroni) {
             (System::Postgres, None) => (POSTGRES, &[]),
-            (System::Postgres, Some(patroni)) if patroni.spans_regions => (PATRONI, &[]),
+            (System::Postgres, Some(patroni)) if patroni.spans_regions => (PATRONI, &[PATRONI_KEEP]),
             (System::Postgres, Some(_)) => (PATRONI, &[PATRONI_REWIND]),
             (System::Mysql, _) => (MYSQL, &["plugin_load_add = mysql_clone.so\n", MYSQL_DATA]),
             (System::Mariadb, _) => (MYSQL, &[MYSQL_DATA, MARIADB_BACKUP]),

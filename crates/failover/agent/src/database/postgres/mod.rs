@@ -236,8 +236,9 @@ impl Server for Node {
         if own >= record.map_or(newest, |record| record.timeline) {
             return (state.role == WriteRole::Writer).then(|| {
                 format!(
-                    "{} has begun a timeline of its own: rebuild all its servers as copies of the writer ({address}), \
-                     because pg_rewind may corrupt them",
+                    "{} has begun a timeline of its own: run a stage with `role: standby`, unless a trigger does. By hand, \
+                     save its commits and rebuild all its servers as copies of the writer ({address}), because \
+                     pg_rewind may corrupt them",
                     self.region()
                 )
             });

@@ -37,6 +37,9 @@ pub(super) async fn shut_out(node: &Node, task: Task<'_>, fenced: &[String]) -> 
         match log_in(node, task, role).await {
             Ok(_) => return ShutOut::Broken { role: role.clone() },
             Err(error) if error.not_permitted_to_log_in() => return ShutOut::Proven { role: role.clone() },
+            Err(error) if task.op.application.proof.is_none() => {
+                why = format!("without `application.proof`, the test login has no password: {error}");
+            }
             Err(error) => why = error.to_string(),
         }
     }

@@ -69,6 +69,12 @@ impl Cluster {
         is_true_in_python(&self.configuration["postgresql"]["use_pg_rewind"])
     }
 
+    /// A setting with which Patroni discards the commits of a former leader.
+    pub fn destructive_setting(&self) -> Option<&'static str> {
+        let settings = ["use_pg_rewind", "remove_data_directory_on_diverged_timelines"];
+        settings.into_iter().find(|name| is_true_in_python(&self.configuration["postgresql"][name]))
+    }
+
     /// The time that Patroni gets to act: a change takes several runs of its loop, and a restart.
     pub fn patience(&self) -> Duration {
         let loop_wait = self.configuration["loop_wait"].as_u64().unwrap_or(10).min(60);

@@ -75,6 +75,12 @@ pub(super) async fn perform(
 pub(super) async fn ready(task: Task<'_>, rest: &PatroniRest, local: ServerId) -> Option<ReadinessFinding> {
     match (Api { task, rest, local }).cluster().await {
         Err(outcome) => Some(ReadinessFinding::stops(outcome.kind_and_text().1)),
+        Ok(cluster) if rest.spans_regions => cluster.destructive_setting().map(|name| {
+            ReadinessFinding::advice(format!(
+                "Patroni discards the commits of a former leader before a rejoin can count and save them: \
+                 patronictl edit-config --set postgresql.{name}=false"
+            ))
+        }),
         Ok(cluster) => (!cluster.uses_rewind()).then(|| {
             ReadinessFinding::advice(
                 "Patroni's dynamic configuration lacks `use_pg_rewind`, so a rejoin copies all data",
