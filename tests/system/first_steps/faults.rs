@@ -170,9 +170,10 @@ fn doctor_names_each_fault_of_the_sites() {
     world.writer.sql("REVOKE EXECUTE ON FUNCTION pg_promote FROM pointsman");
     world.writer.sql(&privilege.is_named(&world));
     privilege.is_gone(&world);
+    // Only the files of a site that survives the loss count.
     Fault("survival", "not_survived", "if eu is lost").follows_edit(
         &world,
-        "fra1",
+        "nyc1",
         "pointsman.yaml",
         ["  - {region: eu", "# - {region: eu"],
     );
