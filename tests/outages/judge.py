@@ -201,7 +201,7 @@ def check_prediction(evidence: Evidence) -> Findings:
     if (prediction := evidence.prediction) is None:
         return
     actual, pause = outcome(evidence), longest_pause(evidence, evidence.fault, evidence.repair)
-    if prediction.result != {Outcome.MOVE: "recovers", Outcome.ASK: "asks"}.get(actual, "fails"):
+    if prediction.result != {Outcome.MOVE: "recovers", Outcome.ASK: "asks", Outcome.DOUBT: "asks"}.get(actual, "fails"):
         yield Flag.WRONG_PREDICTION, f"the outcome was `{actual}` after {prediction}"
     elif prediction.within_seconds is not None and pause > prediction.within_seconds:
         yield Flag.WRONG_PREDICTION, f"the customer waited {pause:.1f} s after {prediction}"

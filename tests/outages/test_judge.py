@@ -138,6 +138,8 @@ class JudgeTest(unittest.TestCase):
     def test_a_question_about_a_working_writer_must_begin_with_a_warning(self) -> None:
         warning = replace(QUESTION, text=f"promote is asking: The old writer is alive. {APPROVE}")
         self.expect(stayed(warning), Outcome.DOUBT)
+        self.expect(replace(stayed(warning), prediction=Prediction("asks")), Outcome.DOUBT)
+        self.expect(replace(stayed(warning), prediction=Prediction("fails")), Outcome.DOUBT, Flag.WRONG_PREDICTION)
         self.expect(stayed(QUESTION), Outcome.DOUBT, Flag.FALSE_PAGE)
         self.expect(stayed(warning, CAUSE), Outcome.DOUBT, Flag.FALSE_PAGE)
         self.expect(stayed(warning), Outcome.STAY, Flag.WRONG_OUTCOME, Flag.FALSE_PAGE)
