@@ -133,9 +133,15 @@ impl ServerCertVerifier for Verifier {
     ) -> Result<ServerCertVerified, Error> {
         if self.verification != Verification::Nothing {
             let issuer = self.verify_issuer(leaf, intermediates, now)?;
-            if self.verification == Verification::Name {
-                let has_fallen_back = [issuer, is_named(leaf, name)?].contains(&AcceptedBy::Fallback);
-                if has_fallen_back && issuer != AcceptedBy::Pin {
+            let unchecked = match self.verification {
+                Verification::Name => {
+                    let has_fallen_back = [issuer, is_named(leaf, name)?].contains(&AcceptedBy::Fallback);
+                    Vec::from_iter(has_fallen_back.then(|| name.to_owned()))
+                }
+                _ => unchecked_names(&parse(leaf)?, issuer),
+            };
+            if issuer != AcceptedBy::Pin {
+                for name in &unchecked {
                     name_constraints::verify(leaf, intermediates, &self.trusted, name)?;
                 }
             }
@@ -235,6 +241,28 @@ fn is_named(leaf: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<Accepted
     Err(CertificateError::NotValidForNameContext { expected: name.to_owned(), presented }.into())
 }
 
+/// The names in a certificate that WebPKI has not compared with the name constraints. As in OpenSSL, a common name without
+/// a dot is not taken for a host.
+fn unchecked_names(leaf: &X509Certificate<'_>, issuer: AcceptedBy) -> Vec<ServerName<'static>> {
+    // A `ServerName` cannot hold a wildcard, so one of the names that it matches stands for it.
+    let host = |name: &str| ServerName::try_from(name.replacen('*', "wildcard", 1)).ok();
+    match leaf.subject_alternative_name().ok().flatten() {
+        Some(_) if issuer == AcceptedBy::WebPki => Vec::new(),
+        Some(alternatives) => {
+            let names = alternatives.value.general_names.iter().filter_map(|name| match name {
+                GeneralName::DNSName(name) => host(name),
+                GeneralName::IPAddress(octets) => address(octets).map(ServerName::from),
+                _ => None,
+            });
+            names.collect()
+        }
+        None => {
+            let common = leaf.subject().iter_common_name().filter_map(|name| name.as_str().ok());
+            common.filter(|name| name.contains(['.', ':'])).filter_map(host).collect()
+        }
+    }
+}
+
 fn address(octets: &[u8]) -> Option<IpAddr> {
     let v4 = <[u8; 4]>::try_from(octets).map(IpAddr::from);
     v4.or_else(|_| <[u8; 16]>::try_from(octets).map(IpAddr::from)).ok()
@@ -326,10 +354,9 @@ mod tests {
             excluded_subtrees: vec![DnsName("pay.team.test".to_owned())],
         });
         let ca = rcgen::CertifiedIssuer::self_signed(ca, KeyPair::generate().unwrap()).unwrap();
-        let inside = ["team.test", "db.TEAM.test", "10.1.2.3"];
-        for name in
-            inside.into_iter().chain(["db.other.test", "steam.test", "db.pay.team.test", "10.2.0.1", "::1"])
-        {
+        let inside = ["team.test", "db.TEAM.test", "*.db.team.test", "10.1.2.3"];
+        let outside = ["db.other.test", "*.other.test", "steam.test", "db.pay.team.test", "10.2.0.1", "::1"];
+        for name in inside.into_iter().chain(outside) {
             for (has_alternative, is_ca) in [(true, false), (true, true), (false, false), (false, true)] {
                 let mut leaf =
                     CertificateParams::new(Vec::from_iter(has_alternative.then(|| name.to_owned()))).unwrap();
@@ -337,12 +364,17 @@ mod tests {
                 leaf.is_ca =
                     if is_ca { IsCa::Ca(BasicConstraints::Unconstrained) } else { IsCa::ExplicitNoCa };
                 let leaf = leaf.signed_by(&KeyPair::generate().unwrap(), &ca).unwrap();
-                let result = judge(ca.der(), leaf.der(), name, 2030);
-                assert_eq!(
-                    result == "trusted",
-                    inside.contains(&name),
-                    "{name} {has_alternative} {is_ca}: {result}"
-                );
+                let asked = name.replace('*', "db");
+                for (verification, asked) in
+                    [(Verification::Name, &*asked), (Verification::Issuer, "any.example")]
+                {
+                    let result = judge_as(verification, ca.der(), leaf.der(), asked, 2030);
+                    assert_eq!(
+                        result == "trusted",
+                        inside.contains(&name),
+                        "{verification:?} {name} {has_alternative} {is_ca}: {result}"
+                    );
+                }
             }
         }
     }
