@@ -406,6 +406,20 @@ fn a_leader_that_cannot_reach_the_target_yields() {
 }
 
 #[test]
+fn a_leader_that_is_the_last_to_see_a_crash_keeps_leading() {
+    for (others_start, crash) in [(0, 0), (0, 1), (0, 2), (1, 0), (1, 1), (1, 2)] {
+        let mut it = Installation::new(ThreeSites, &[UNATTENDED]);
+        // Shifts the probes of the other sites against the leader's.
+        it.pass(others_start);
+        [FRA, LON].into_iter().for_each(|site| it.restart(site));
+        it.pass(30 + crash);
+        it.servers[EU] = Crashed;
+        it.within(STARTS_WITHIN, |it| it.commits_in(US));
+        assert_eq!(it.leader(), Some(NYC), "{others_start} {crash}");
+    }
+}
+
+#[test]
 fn a_target_that_only_the_leader_reaches_is_unfit() {
     let mut it = Installation::new(ThreeSites, &[UNATTENDED]);
     it.cut.extend([FRA, LON].map(|site| (site, Web(US))));

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use pointsman_base::{Health, Mono, Now, RegionId};
+use pointsman_cluster::Standing;
 use pointsman_policy::UNKNOWN;
 use pointsman_routing::trigger::TriggerState;
 use pointsman_sites::{LISTED_MAX, LocalFacts, ScopeSightings, Sighting, SiteReport, SiteView, Sites};
@@ -67,12 +68,11 @@ impl SiteReporter<'_> {
 
     /// Whether another site reaches a region that a failover or a fence needs, and this one does not.
     fn misses_target(&self) -> bool {
-        let Situation { setup, senses, engine, .. } = self.situation;
+        let Situation { setup, engine, .. } = self.situation;
         let regions = &setup.config.regions;
         let is_missed = |region: &RegionId| {
             // During a move the sites see its steps at different moments, and that must not replace the leader.
-            let is_dark = engine.is_empty()
-                && matches!(senses.regions[*region].health(), Health::Unknown | Health::Unreachable);
+            let is_dark = engine.is_empty() && self.is_out_of_sight(*region);
             self.oversight.misses_database_in(regions.name(*region))
                 || (is_dark
                     && self.situation.agreement().consensus(*region).is_some_and(|it| it.health.serves()))
@@ -81,6 +81,20 @@ impl SiteReporter<'_> {
         !missed.is_empty()
             && (self.oversight.misses_needed_server(engine)
                 || self.triggers.targets(self.situation).any(|it| missed.contains(&it)))
+    }
+
+    /// Whether this site cannot reach or measure a region. An election does not count: every site waits for
+    /// `time_to_truth` after a writer's crash, and the one that probes last is no worse than the others.
+    fn is_out_of_sight(&self, region: RegionId) -> bool {
+        let senses = self.situation.senses;
+        match senses.regions[region].health() {
+            Health::Unknown => {
+                let judgements = senses.groups.values().filter_map(|group| group.judgement.as_ref());
+                let mut standings = judgements.filter_map(|(it, _)| it.regions.get(&region));
+                !standings.any(|(standing, _)| *standing == Standing::Electing)
+            }
+            health => health == Health::Unreachable,
+        }
     }
 
     /// What this site says about itself; `None` if the sites share no store.
