@@ -1,6 +1,7 @@
 //! One case for each rule. `testbed::database` combines them at random.
 
 mod fitness;
+mod provider;
 mod redis;
 mod rejoin;
 mod rejoin_gtids;

@@ -76,6 +76,11 @@ fn has_own_fence(case: Case<'_>, state: &ReportedState) -> bool {
     state.record.as_ref().is_some_and(|record| record.is_fence()) && !case.has_foreign_fence(state)
 }
 
+/// Whether this attempt has requested the writer's demotion.
+fn has_demoted(case: Case<'_>) -> bool {
+    case.request.done.iter().any(|step| matches!(step, Step::Provider(_, ProviderChange::SwitchOver(_))))
+}
+
 /// The writer that this execution has fenced and demoted, and that has no successor yet, with the time of its fence.
 pub fn demoted(snapshot: &Snapshot, request: &Request<'_>) -> Option<(ServerId, Timestamp)> {
     let case = Case { snapshot, request };
@@ -141,6 +146,13 @@ impl<'a> Transfer<'a> {
                 format!("it has no external cluster `{}`", successor.name)
             }
             Ok(_) => return Ok(Self::SwitchOver(writer, &successor.name)),
+            // Applications already wait, and a question would make one late reply of the API a long outage.
+            Err(why)
+                if has_demoted(case)
+                    || case.snapshot.state(writer).is_some_and(|it| has_own_fence(case, it)) =>
+            {
+                return Self::awaited(case, format!("{name} cannot be demoted: {why}"));
+            }
             Err(why) => why,
         };
         Ok(Self::Escalated(format!("{name} cannot be demoted: {why}")))
@@ -153,11 +165,7 @@ impl<'a> Transfer<'a> {
         let fence = state.record.as_ref().filter(|_| has_own_fence(case, state));
         let demoted = demoted.filter(|(at, _)| fence.is_none_or(|fence| fence.region == case.region(*at)));
         let mut tokens = demoted.filter_map(|(at, it)| Some((at, it.token.as_ref()?)));
-        let has_demoted = case
-            .request
-            .done
-            .iter()
-            .any(|step| matches!(step, Step::Provider(_, ProviderChange::SwitchOver(_))));
+        let has_demoted = has_demoted(case);
         // Two logs can have the same timeline, as after a restore.
         let was_rewound = case.op().writer_log.as_ref().is_some_and(|log| log.was_rewound());
         let has_same_log =
