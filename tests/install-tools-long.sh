@@ -29,6 +29,10 @@ if [ "${POINTSMAN_TEST_INSTALL:-yes}" = no ]; then
 fi
 here=$(cd "$(dirname "$0")" && pwd)
 mkdir -p "$cache/bin"
+# The tests put no load on these programs, and they build sooner without optimisation.
+compile_go() {
+    CGO_ENABLED=0 go build -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w' "$@"
+}
 # build_go PROGRAM PACKAGE TAGS COMMAND…: builds a package with Go in an empty directory, in which the command makes the
 # module first.
 build_go() {
@@ -40,7 +44,7 @@ build_go() {
     if command -v go >/dev/null 2>&1; then
         echo "tests: building $program; this takes some minutes"
         build=$(mktemp -d)
-        (cd "$build" && "$@" && GOFLAGS=-mod=mod go build -tags "$tags" -ldflags='-s -w' -o "$cache/bin/$program" "$package") ||
+        (cd "$build" && "$@" && compile_go -mod=mod -tags "$tags" -o "$cache/bin/$program" "$package") ||
             echo "tests: $program could not be built; the tests that need it will fail"
         rm -rf "$build"
     else
@@ -60,7 +64,7 @@ build_go otelcol . "" cp "$here/otel/go.mod" "$here/otel/main.go" .
 # A client of dynamic updates that keeps a zone like a Kubernetes cluster.
 dns=sigs.k8s.io/external-dns
 build_go external-dns "$dns" "" sh -c "go mod init pointsman.tests/external-dns && go get $dns@v0.20.0"
-# CloudNativePG's operator and its definitions. It is not optimised, so that it builds sooner.
+# CloudNativePG's operator and its definitions.
 operator=$cache/cloudnative-pg
 if [ ! -x "$operator/manager" ]; then
     echo "tests: building CloudNativePG; this takes some minutes"
@@ -68,7 +72,7 @@ if [ ! -x "$operator/manager" ]; then
     (
         go mod download $module && cd "$(go env GOMODCACHE)/$module" &&
             install -D -m 644 -t "$operator/definitions" config/crd/bases/*.yaml &&
-            CGO_ENABLED=0 go build -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w' -o "$operator/manager" ./cmd/manager
+            compile_go -o "$operator/manager" ./cmd/manager
     ) || echo "tests: CloudNativePG could not be built with Go; its tests will fail"
 fi
 # definitions NAME MODULE DIRECTORY: copies the CustomResourceDefinitions in a directory of a Go module.
