@@ -241,7 +241,8 @@ fn a_server_keeps_its_data_if_its_login_is_wrong_or_the_writer_dies_during_the_r
     let [fra, ams] = &mut servers;
     insert(fra, 30).unwrap();
     world.move_to_ams();
-    set(fra, "primary_conninfo", "user=nobody password=wrong");
+    // The writer has no TLS. A wrong password would be replaced with the agent's.
+    set(fra, "primary_conninfo", "user=repl password=copy sslmode=require");
     assert!(!has_succeeded(&rejoin(&world, "fra", "ams")) && is_fenced(fra) && !is_standby(fra));
 
     set(fra, "primary_conninfo", "user=repl password=copy");
@@ -383,6 +384,33 @@ fn a_stopped_server_is_left_alone_unless_the_trigger_says_otherwise() {
     assert_follows(fra, ams);
 }
 
+/// The keys of a schedule for the writer that is due every minute.
+fn every_minute() -> String {
+    let minutes = (0..24 * 60).map(|minute| format!("'{:02}:{:02}'", minute / 60, minute % 60));
+    format!("if_writer_of: db, at: [{}]", minutes.collect::<Vec<_>>().join(", "))
+}
+
+/// The files that `init` writes recommend this.
+#[test]
+#[ignore = "long"]
+fn a_drain_of_the_target_postpones_a_scheduled_move() {
+    let servers = postgres::<2>(&["autovacuum = off"]);
+    let (world, _hosts) = start(&servers, &rejoin_stage(""));
+    world.order(&["region", "drain", "ams", "--expires", "1h"]);
+    world.daemon.write("back.yaml", &format!("version: 1\nstages:\n  {PROMOTE}\n  {DIAL}\n"));
+    let entry = format!("{{file: back.yaml, schedule: {{from: fra, to: ams, {}}}}}", every_minute());
+    world.reload(|text| text.replace("workflows: [", &format!("workflows: [{entry}, ")));
+    let await_event =
+        |event| until(event, Duration::from_secs(60) + PATIENCE, || world.daemon.log().contains(event));
+    await_event("schedule.refused");
+    assert!(world.daemon.executions().is_empty());
+    insert(&servers[0], 1).unwrap();
+    world.order(&["region", "release", "ams"]);
+    await_event("schedule.started");
+    assert!(has_succeeded(&world.settled()));
+    insert(&servers[1], 1).unwrap();
+}
+
 #[test]
 #[ignore = "long"]
 fn a_schedule_fails_back_only_while_the_writer_is_away() {
@@ -390,8 +418,7 @@ fn a_schedule_fails_back_only_while_the_writer_is_away() {
     set(&servers[1], "autovacuum", "off");
     let (world, _hosts) = start_when(&servers, ON_RETURN, &rejoin_stage(""));
     world.move_to_ams();
-    let minutes = (0..24 * 60).map(|minute| format!("'{:02}:{:02}'", minute / 60, minute % 60));
-    let every_minute = format!("if_writer_of: db, at: [{}]", minutes.collect::<Vec<_>>().join(", "));
+    let every_minute = every_minute();
     until("fra to rejoin", PATIENCE, || {
         world.execution()["workflow"] == "rejoin" && has_succeeded(&world.execution())
     });
