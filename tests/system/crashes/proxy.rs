@@ -1,5 +1,6 @@
 //! Forwards connections to a system, and kills a process at a chosen request.
 
+use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
@@ -21,6 +22,21 @@ struct State {
     /// The matching requests that were forwarded since the proxy was armed.
     passed: Vec<String>,
     killed: bool,
+}
+
+/// The statements that may change PostgreSQL. It gets the text once, and runs it at each Bind message with its name.
+#[derive(Default)]
+struct Prepared(BTreeSet<Vec<u8>>);
+
+impl Prepared {
+    fn runs_change(&mut self, request: &[u8], has_change: bool) -> bool {
+        let [kind, _, _, _, _, body @ ..] = request else { return false };
+        let mut names = body.split(|byte| *byte == 0);
+        if *kind == b'P' && has_change {
+            self.0.extend(names.next().map(Vec::from));
+        }
+        *kind == b'B' && names.nth(1).is_some_and(|name| self.0.contains(name))
+    }
 }
 
 impl Proxy {
@@ -74,14 +90,12 @@ impl Proxy {
                 let _ = std::io::copy(&mut server, &mut client);
                 let _ = client.shutdown(Shutdown::Both);
             });
-            let (mut buffer, mut prepared) = (vec![0; 1 << 16], false);
+            let (mut buffer, mut prepared) = (vec![0; 1 << 16], Prepared::default());
             while let Ok(length @ 1..) = client.read(&mut buffer) {
                 let request = String::from_utf8_lossy(&buffer[..length]);
                 let changes =
                     self.changes.is_empty() || self.changes.iter().any(|text| request.contains(text));
-                // PostgreSQL gets the text of a statement first, and runs it at the next Bind message.
-                let runs = prepared && buffer[0] == b'B';
-                prepared = changes;
+                let runs = prepared.runs_change(&buffer[..length], changes);
                 if ((changes || runs) && !self.count(&request))
                     || server.write_all(&buffer[..length]).is_err()
                 {

@@ -1,6 +1,9 @@
 //! The agents that change something other than a database.
 
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex};
+use std::thread::JoinHandle;
+use std::time::Duration;
 
 use axum::Router;
 use axum::extract::Path;
@@ -135,6 +138,18 @@ impl System for Route53 {
 struct Scale {
     kubernetes: Arc<Kubernetes>,
     generation: u64,
+    /// The thread that runs the pods, until the sender is dropped.
+    node: Option<(Sender<()>, JoinHandle<()>)>,
+}
+
+impl Drop for Scale {
+    /// If the thread still had the cluster when the test ends, the cluster's servers would keep running.
+    fn drop(&mut self) {
+        if let Some((stop, thread)) = self.node.take() {
+            drop(stop);
+            let _ = thread.join();
+        }
+    }
 }
 
 const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/shop/deployments/web";
@@ -154,15 +169,18 @@ impl System for Scale {
             (format!("127.0.0.1:{}", kubernetes.port), kubernetes.directory().join("by-proxy"));
         let direct = std::fs::read_to_string(kubernetes.admin()).unwrap();
         std::fs::write(&file, direct.replace(&server, &proxy.before(&server).to_string())).unwrap();
-        let node = Arc::downgrade(&kubernetes);
-        std::thread::spawn(move || {
-            while node.upgrade().map(|kubernetes| kubernetes.run_pods()).is_some() {
-                std::thread::sleep(std::time::Duration::from_millis(300));
+        let (cluster, (stop, stopped)) = (Arc::clone(&kubernetes), channel());
+        let thread = std::thread::spawn(move || {
+            while stopped.recv_timeout(Duration::from_millis(300)) == Err(RecvTimeoutError::Timeout) {
+                cluster.run_pods();
             }
         });
         let region = format!("kubernetes: {{kubeconfig: {{file: {}}}}},", file.display());
         let stages = vec!["agent: capacity".to_owned()];
-        (Self { kubernetes, generation: 0 }, Files { region, stages, ..Files::default() })
+        (
+            Self { kubernetes, generation: 0, node: Some((stop, thread)) },
+            Files { region, stages, ..Files::default() },
+        )
     }
 
     fn prepare(&mut self, _: usize) {
