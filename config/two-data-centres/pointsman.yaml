@@ -53,9 +53,10 @@ workflows:
   - file: failover.yaml
     scope: own
     when:
-      - {region: eu-west, turns: [no_quorum, unreachable], for: 10s}
+      # A failback must not delay the next failover. The other trigger's cooldown (1h) prevents repeated moves.
+      - {region: eu-west, turns: [no_quorum, unreachable], for: 10s, cooldown: 0s}
       - {region: us-east, turns: [no_quorum, unreachable], for: 10s}
-    # The failback, in UTC. To keep the writer where it is, drain the other region.
+    # The failback, in UTC. To postpone it by up to 72h, drain its target region.
     schedule: {from: us-east, to: eu-west, if_writer_of: db, at: "03:00"}
   - file: rejoin.yaml
     when:

@@ -61,12 +61,10 @@ def new_leader(lab: Lab, _: random.Random) -> None:
 
 def failback(lab: Lab, _: random.Random) -> None:
     """A planned failover and the way back, as `init` prints them."""
-    *moves, release = lab.first_test
-    for move, target in zip(moves, [STANDBY, WRITER], strict=True):
+    for move, target in zip(lab.first_test, [STANDBY, WRITER], strict=True):
         lab.sites[0].shell(move)
         until(f"{target.name} to be promoted", partial(is_primary, lab.hosts[target]), seconds=120, interval=5)
         lab.until_calm()
-    lab.sites[0].shell(release)
 
 
 def await_failback(lab: Lab) -> None:

@@ -78,14 +78,13 @@ impl Setup {
         let until_accepted = |line: &str| {
             until(line, 2 * PATIENCE, || run(self.path(), &format!("{line} >> log 2>&1")).succeeded())
         };
-        let [over, back, release] = self.commands("first test").try_into().unwrap();
+        let [over, back] = self.commands("first test").try_into().unwrap();
         until_accepted("pointsman -c pointsman.yaml workflow ready");
         for (command, writer, standby) in [(over, 1, 0), (back, 0, 1)] {
             until_accepted(&command);
             until("the old writer to follow the new one", 4 * PATIENCE, || replicates(writer, standby));
             until_accepted("pointsman -c pointsman.yaml status | tee -a log | grep '^db  *yes'");
         }
-        succeed(self.path(), &release);
         until_accepted("pointsman -c pointsman.yaml workflow ready");
     }
 }

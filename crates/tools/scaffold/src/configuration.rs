@@ -244,10 +244,18 @@ fn workflows(plan: &Blueprint) -> String {
             "workflows:\n  - file: {WORKFLOW}         # for drills and planned moves; answers follow health without it\n"
         );
     }
-    let triggers = plan
-        .regions_in_yaml()
-        .map(|region| format!("      - {{region: {region}, turns: [no_quorum, unreachable], for: 10s}}\n"));
-    format!("workflows:\n  - file: {WORKFLOW}\n    scope: own\n    when:\n{}", triggers.concat())
+    let [first, second] = plan.regions_in_yaml();
+    let lost = "turns: [no_quorum, unreachable], for: 10s";
+    format!(
+        "workflows:
+  - file: {WORKFLOW}
+    scope: own
+    when:
+      # A failback must not delay the next failover. The other trigger's cooldown (1h) prevents repeated moves.
+      - {{region: {first}, {lost}, cooldown: 0s}}
+      - {{region: {second}, {lost}}}
+"
+    )
 }
 
 /// Continues the entry of the failover.
@@ -255,7 +263,7 @@ fn way_back(plan: &Blueprint) -> String {
     let [first, second] = plan.regions_in_yaml();
     let mut out = String::new();
     if let Some(time) = plan.failback() {
-        out += "    # The failback, in UTC. To keep the writer where it is, drain the other region.\n";
+        out += "    # The failback, in UTC. To postpone it by up to 72h, drain its target region.\n";
         out += &format!(
             "    schedule: {{from: {second}, to: {first}, if_writer_of: {CLUSTER}, at: \"{time}\"}}\n"
         );

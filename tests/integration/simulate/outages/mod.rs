@@ -17,6 +17,7 @@ use std::time::Duration;
 use fastrand::Rng;
 use pointsman_decide::{EvenIf, OrderGuard, OrderKind, Write};
 use pointsman_test_support::seeds;
+use pointsman_testbed::database::Fault;
 use pointsman_workflow::OrderVerb;
 
 use self::installation::Host::{Database, Web};
@@ -78,10 +79,14 @@ impl Installation {
 }
 
 fn run_failover() -> OrderKind {
+    move_to(US)
+}
+
+fn move_to(region: usize) -> OrderKind {
     OrderKind::Run {
         workflow: "failover".to_owned(),
-        activate: Some(REGIONS[US].to_owned()),
-        deactivate: REGIONS[EU].to_owned(),
+        activate: Some(REGIONS[region].to_owned()),
+        deactivate: REGIONS[1 - region].to_owned(),
         parameters: Default::default(),
         even_if: EvenIf::default(),
     }
@@ -93,6 +98,26 @@ fn a_power_cut_fails_over_in_every_layout() {
         let mut it = Installation::new(layout, &[UNATTENDED]);
         it.servers[EU] = PoweredOff;
         it.within(STARTS_WITHIN, |it| it.commits_in(US));
+    }
+}
+
+#[test]
+fn an_outage_soon_after_a_failback_fails_over_only_to_a_standby() {
+    for has_rejoined in [true, false] {
+        let mut it = Installation::modelled(TwoDataCentres, true, &[]);
+        it.order(run_failover());
+        it.within(60, |it| it.serves() && it.clients() == US);
+        it.database.rebuild(EU);
+        it.pass(70);
+        it.order(move_to(EU));
+        it.within(60, |it| it.serves() && it.clients() == EU);
+        if has_rejoined {
+            it.database.rebuild(US);
+        }
+        it.pass(30);
+        it.database.set_fault(EU, Some(Fault::PoweredOff));
+        it.pass(90);
+        assert_eq!([it.serves(), it.database.is_open(US)], [has_rejoined; 2], "{:#?}", it.story);
     }
 }
 

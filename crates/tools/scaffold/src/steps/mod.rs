@@ -118,12 +118,6 @@ impl Blueprint {
                 format!("fail back once `pointsman status` shows the database as protected.{otherwise}"),
                 leave(to),
             ),
-            order(
-                format!(
-                    "once it is protected again, end the cooldown, which would delay a failover to {to}."
-                ),
-                format!("region release {to}"),
-            ),
         ]
     }
 

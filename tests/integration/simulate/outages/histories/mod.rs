@@ -107,7 +107,8 @@ impl History {
 
     /// `ends_cooldown`: an operator has released the region that the last move has left.
     fn episode(&mut self, episode: &Episode, ends_cooldown: bool) -> Result<(), String> {
-        let may_return = self.it.first_steps.is_empty() || ends_cooldown;
+        // The usual writer's region is protected again as soon as the writer is back.
+        let may_return = episode.home == EU || ends_cooldown;
         if ends_cooldown {
             on_call::release(&mut self.it, 1 - episode.home);
         }
