@@ -176,7 +176,7 @@ struct StandbyCluster {
 
 impl System for StandbyCluster {
     const CHANGES: &[&str] = OF_POSTGRESQL;
-    const POINTS: usize = 20;
+    const POINTS: usize = 25;
 
     fn start(proxy: &Proxy, daemon: &Daemon) -> (Self, Files) {
         let eu = Region::start("eu", None);
