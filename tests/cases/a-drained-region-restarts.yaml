@@ -35,11 +35,11 @@ expect: |
   4m10s      tell     on-call: failover is no longer blocked: fra is healthy
   5m         order    run failover fra ams
   5m5ms      answers  table 6: shop = fra for 5s (not dialled yet: the policy's first choice)
-  5m5ms      reply    failover-27-xth3
+  5m5ms      reply    failover-26-xth3
   5m10ms     call     promote (database), attempt 1
   5m1s10ms   outcome  promote: applied, done
-  5m1s20ms   answers  table 7: shop = ams for 5s (dialled by failover-27-xth3/dial: a workflow's stage)
-  5m1s25ms   answers  table 8: shop = ams for 10s (dialled by failover-27-xth3/dial: a workflow's stage)
+  5m1s20ms   answers  table 7: shop = ams for 5s (dialled by failover-26-xth3/dial: a workflow's stage)
+  5m1s25ms   answers  table 8: shop = ams for 10s (dialled by failover-26-xth3/dial: a workflow's stage)
   5m1s30ms   over     failover succeeded
   5m2s       world    shop-db is sw
   6m         world    fra/reach/tcp finds fail: refused

@@ -26,8 +26,8 @@ expect: |
   2m40s      world    us-east/reach/tcp finds pass
   2m50s      flip     us-east unreachable -> no_quorum (generation 3): us-east/quorum/ledger-db: 192.0.2.1:5432 is no longer the writer, and no other is
   3m         order    run move eu-west us-east
-  3m5ms      reply    move-24-xth3
+  3m5ms      reply    move-22-xth3
   3m10ms     call     promote (database), attempt 1
   3m1s10ms   outcome  promote: applied, done
-  3m1s20ms   answers  table 5: ledger-api = us-east for 5s (dialled by move-24-xth3/dial: a workflow's stage)
+  3m1s20ms   answers  table 5: ledger-api = us-east for 5s (dialled by move-22-xth3/dial: a workflow's stage)
   3m1s30ms   over     move succeeded

@@ -28,7 +28,7 @@ expect: |
   3m31s10ms  outcome  prescale: applied, done
   3m31s10ms  outcome  promote-database: applied, done
   3m31s20ms  call     demote-database (database), attempt 1
-  3m31s20ms  answers  table 1002: petstore = us-east for 5s (dialled by petstore-failover-36-g7zp/dial: a workflow's stage)
-  3m31s25ms  answers  table 1003: petstore = us-east for 10s (dialled by petstore-failover-36-g7zp/dial: a workflow's stage)
+  3m31s20ms  answers  table 1002: petstore = us-east for 5s (dialled by petstore-failover-35-g7zp/dial: a workflow's stage)
+  3m31s25ms  answers  table 1003: petstore = us-east for 10s (dialled by petstore-failover-35-g7zp/dial: a workflow's stage)
   3m32s20ms  outcome  demote-database: applied, done
   3m32s30ms  over     petstore-failover succeeded

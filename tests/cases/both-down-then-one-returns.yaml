@@ -27,8 +27,8 @@ expect: |
   3m21s10ms  outcome  prescale: applied, done
   3m21s10ms  outcome  promote-database: applied, done
   3m21s20ms  call     demote-database (database), attempt 1
-  3m21s20ms  answers  table 8: petstore = us-east for 5s (dialled by petstore-failover-33-xth3/dial: a workflow's stage)
-  3m21s25ms  answers  table 9: petstore = us-east for 10s (dialled by petstore-failover-33-xth3/dial: a workflow's stage)
+  3m21s20ms  answers  table 8: petstore = us-east for 5s (dialled by petstore-failover-31-xth3/dial: a workflow's stage)
+  3m21s25ms  answers  table 9: petstore = us-east for 10s (dialled by petstore-failover-31-xth3/dial: a workflow's stage)
   3m22s20ms  outcome  demote-database: applied, done
   3m22s30ms  over     petstore-failover succeeded
   4m10s      answers  table 9: storefront = us-east for 10s (policy failover)

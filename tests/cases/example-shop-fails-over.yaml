@@ -30,13 +30,13 @@ expect: |
   1m21s310ms outcome  ledger-db: applied, done
   1m21s320ms call     cart-answers (http), attempt 1
   1m21s320ms call     checkout-answers (http), attempt 1
-  1m21s320ms answers  table 8: ledger = ams for 1s (dialled by ledger-failover-36-vfbe/dial: a workflow's stage)
-  1m21s325ms answers  table 9: ledger = ams for 10s (dialled by ledger-failover-36-vfbe/dial: a workflow's stage)
+  1m21s320ms answers  table 8: ledger = ams for 1s (dialled by ledger-failover-34-vfbe/dial: a workflow's stage)
+  1m21s325ms answers  table 9: ledger = ams for 10s (dialled by ledger-failover-34-vfbe/dial: a workflow's stage)
   1m21s330ms over     ledger-failover succeeded
   1m22s320ms outcome  cart-answers: applied, done
   1m22s320ms outcome  checkout-answers: applied, done
-  1m22s330ms answers  table 10: cart = ams for 1s (dialled by shop-failover-35-a325/dial: a workflow's stage); checkout = ams for 1s (dialled by shop-failover-35-a325/dial: a workflow's stage)
-  1m22s335ms answers  table 11: cart = ams for 10s (dialled by shop-failover-35-a325/dial: a workflow's stage); checkout = ams for 10s (dialled by shop-failover-35-a325/dial: a workflow's stage)
+  1m22s330ms answers  table 10: cart = ams for 1s (dialled by shop-failover-33-a325/dial: a workflow's stage); checkout = ams for 1s (dialled by shop-failover-33-a325/dial: a workflow's stage)
+  1m22s335ms answers  table 11: cart = ams for 10s (dialled by shop-failover-33-a325/dial: a workflow's stage); checkout = ams for 10s (dialled by shop-failover-33-a325/dial: a workflow's stage)
   1m22s340ms over     shop-failover succeeded
   2m         world    ledger-db is xxws
   2m         world    orders-db is xw

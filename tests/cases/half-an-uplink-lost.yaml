@@ -28,6 +28,6 @@ expect: |
   3m36s10ms  outcome  tell: applied, done
   3m36s20ms  call     settle (wait), attempt 1
   3m37s20ms  outcome  settle: applied, done
-  3m37s30ms  answers  table 9: ledger = us-east for 1s (dialled by move-ledger-27-xth3/dial: a workflow's stage)
-  3m37s35ms  answers  table 10: ledger = us-east for 10s (dialled by move-ledger-27-xth3/dial: a workflow's stage)
+  3m37s30ms  answers  table 9: ledger = us-east for 1s (dialled by move-ledger-25-xth3/dial: a workflow's stage)
+  3m37s35ms  answers  table 10: ledger = us-east for 10s (dialled by move-ledger-25-xth3/dial: a workflow's stage)
   3m37s40ms  over     move-ledger succeeded

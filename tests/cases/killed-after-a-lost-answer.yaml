@@ -17,7 +17,7 @@ expect: |
   1m31s20ms  look     promote-database (database), attempt 1
   1m32s20ms  outcome  promote-database: applied, it was done
   1m32s30ms  call     demote-database (database), attempt 1
-  1m32s30ms  answers  table 5: petstore = us-east for 5s (dialled by petstore-failover-20-xth3/dial: a workflow's stage)
-  1m32s35ms  answers  table 6: petstore = us-east for 10s (dialled by petstore-failover-20-xth3/dial: a workflow's stage)
+  1m32s30ms  answers  table 5: petstore = us-east for 5s (dialled by petstore-failover-19-xth3/dial: a workflow's stage)
+  1m32s35ms  answers  table 6: petstore = us-east for 10s (dialled by petstore-failover-19-xth3/dial: a workflow's stage)
   1m33s30ms  outcome  demote-database: applied, done
   1m33s40ms  over     petstore-failover succeeded

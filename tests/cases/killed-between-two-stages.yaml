@@ -21,8 +21,8 @@ expect: |
   1m31s510ms outcome  prescale: applied, done already
   1m31s510ms outcome  promote-database: applied, it was done
   1m31s520ms call     demote-database (database), attempt 1
-  1m31s520ms answers  table 1002: petstore = us-east for 5s (dialled by petstore-failover-20-xth3/dial: a workflow's stage)
+  1m31s520ms answers  table 1002: petstore = us-east for 5s (dialled by petstore-failover-19-xth3/dial: a workflow's stage)
   1m32s520ms outcome  demote-database: applied, done
   1m32s530ms over     petstore-failover succeeded
   1m40s500ms trigger  petstore-failover ran: the workflow has already run for this health change of eu-west
-  1m40s500ms answers  table 1003: petstore = us-east for 10s (dialled by petstore-failover-20-xth3/dial: a workflow's stage)
+  1m40s500ms answers  table 1003: petstore = us-east for 10s (dialled by petstore-failover-19-xth3/dial: a workflow's stage)

@@ -24,8 +24,8 @@ expect: |
   2m21s626ms outcome  prescale: applied, done
   2m21s626ms outcome  promote-database: applied, done
   2m21s636ms call     demote-database (database), attempt 1
-  2m21s636ms answers  table 11: petstore = us-east for 1s (dialled by petstore-failover-24-xth3/dial: a workflow's stage)
-  2m21s641ms answers  table 12: petstore = us-east for 10s (dialled by petstore-failover-24-xth3/dial: a workflow's stage)
+  2m21s636ms answers  table 11: petstore = us-east for 1s (dialled by petstore-failover-23-xth3/dial: a workflow's stage)
+  2m21s641ms answers  table 12: petstore = us-east for 10s (dialled by petstore-failover-23-xth3/dial: a workflow's stage)
   2m22s636ms outcome  demote-database: applied, done
   2m22s646ms over     petstore-failover succeeded
   3m1s       world    sessions/eu-west is Lff

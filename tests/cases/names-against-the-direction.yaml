@@ -33,7 +33,7 @@ expect: |
   1h2m20s    flip     eu-west healthy -> degraded (generation 1): eu-west/quorum/ledger-db: 192.0.2.1:5432 is a standby and can be promoted; the writer 192.0.2.2:5432 refuses connections
   1h2m23s    stalled  test sees us-east lost, and to-us-east has not failed over: `promote` makes us-east the writer of `ledger-db`, but us-east is the source region: remove the region from the stage, so that the stage follows the direction of the move. To override: pointsman workflow run to-us-east --from us-east --to eu-west --even-if-contradictory --reason 'us-east is lost'
   1h3m       order    run to-us-east us-east eu-west --even-if-contradictory
-  1h3m5ms    reply    to-us-east-28-a325
+  1h3m5ms    reply    to-us-east-27-a325
   1h3m10ms   call     promote (database), attempt 1
   1h3m1s10ms outcome  promote: applied, done
   1h3m1s30ms over     to-us-east succeeded

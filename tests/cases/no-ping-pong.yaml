@@ -50,15 +50,15 @@ expect: |
   12m18s     stalled  test sees ams lost, and failover has not failed over: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: the cooldown prevents an automatic move back until 1970-01-01T01:01:16Z; to move anyway: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`. To override: pointsman workflow run failover --from ams --to fra --reason 'ams is lost'
   15m        order    run failover ams fra
   15m        trigger  failover blocked: workflow `failover` is in use by `failover`, which is not over
-  15m5ms     trigger  failover blocked: workflow `failover` is in use by `failover-54-g7zp`, which is not over
-  15m5ms     reply    failover-54-g7zp
+  15m5ms     trigger  failover blocked: workflow `failover` is in use by `failover-53-g7zp`, which is not over
+  15m5ms     reply    failover-53-g7zp
   15m10ms    call     promote (database), attempt 1
   15m1s10ms  outcome  promote: applied, done
-  15m1s20ms  answers  table 1002: shop = fra for 5s (dialled by failover-54-g7zp/dial: a workflow's stage)
+  15m1s20ms  answers  table 1002: shop = fra for 5s (dialled by failover-53-g7zp/dial: a workflow's stage)
   15m1s20ms  duty     fra held -> active
   15m1s30ms  over     failover succeeded
   15m1s30ms  trigger  failover idle: nothing to move out of ams
-  15m1s30ms  answers  table 1003: shop = fra for 10s (dialled by failover-54-g7zp/dial: a workflow's stage)
+  15m1s30ms  answers  table 1003: shop = fra for 10s (dialled by failover-53-g7zp/dial: a workflow's stage)
   15m1s30ms  tell     on-call: failover is no longer blocked: nothing to move out of ams
   15m2s      world    shop-db is wx
   15m10s     tell     on-call: The alert no_writer for `shop-db` is resolved: fra accepts writes, ams refuses connections.

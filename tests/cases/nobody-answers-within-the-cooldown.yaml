@@ -42,8 +42,8 @@ expect: |
   1h1m17s5ms tell     on-call: failover is no longer blocked: the workflow has already run for this health change of ams
   1h1m17s10ms call     promote (database), attempt 1
   1h1m18s10ms outcome  promote: applied, done
-  1h1m18s20ms answers  table 8: shop = fra for 5s (dialled by failover-44-a325/dial: a workflow's stage)
+  1h1m18s20ms answers  table 8: shop = fra for 5s (dialled by failover-43-a325/dial: a workflow's stage)
   1h1m18s20ms duty     fra held -> active
-  1h1m18s25ms answers  table 9: shop = fra for 10s (dialled by failover-44-a325/dial: a workflow's stage)
+  1h1m18s25ms answers  table 9: shop = fra for 10s (dialled by failover-43-a325/dial: a workflow's stage)
   1h1m18s30ms over     failover succeeded
-  1h1m18s30ms tell     on-call: failover-44-a325 (from ams to fra) has ended, succeeded
+  1h1m18s30ms tell     on-call: failover-43-a325 (from ams to fra) has ended, succeeded

@@ -36,7 +36,7 @@ expect: |
   3m1s315ms  outcome  prescale: applied, done
   3m1s315ms  outcome  promote-database: applied, done
   3m1s325ms  call     demote-database (database), attempt 1
-  3m1s325ms  answers  table 1002: petstore = us-east for 5s (dialled by petstore-failover-35-g7zp/dial: a workflow's stage)
-  3m1s330ms  answers  table 1003: petstore = us-east for 10s (dialled by petstore-failover-35-g7zp/dial: a workflow's stage)
+  3m1s325ms  answers  table 1002: petstore = us-east for 5s (dialled by petstore-failover-34-g7zp/dial: a workflow's stage)
+  3m1s330ms  answers  table 1003: petstore = us-east for 10s (dialled by petstore-failover-34-g7zp/dial: a workflow's stage)
   3m2s325ms  outcome  demote-database: applied, done
   3m2s335ms  over     petstore-failover succeeded

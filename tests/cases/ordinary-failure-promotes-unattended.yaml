@@ -15,9 +15,9 @@ expect: |
   1m35s10ms  call     promote (database), attempt 1
   1m36s10ms  outcome  promote: applied, done
   1m36s15ms  duty     eu-west active -> quarantined
-  1m36s20ms  call     promote/owed-20 (database), attempt 1
-  1m36s20ms  answers  table 5: ledger-api = us-east for 5s (dialled by move-18-xth3/dial: a workflow's stage)
-  1m36s25ms  answers  table 6: ledger-api = us-east for 10s (dialled by move-18-xth3/dial: a workflow's stage)
+  1m36s20ms  call     promote/owed-19 (database), attempt 1
+  1m36s20ms  answers  table 5: ledger-api = us-east for 5s (dialled by move-17-xth3/dial: a workflow's stage)
+  1m36s25ms  answers  table 6: ledger-api = us-east for 10s (dialled by move-17-xth3/dial: a workflow's stage)
   1m36s30ms  over     move succeeded
-  1m37s20ms  outcome  promote/owed-20: unreachable, eu-west: no answer
-  1m37s39ms  call     promote/owed-20 (database), attempt 2
+  1m37s20ms  outcome  promote/owed-19: unreachable, eu-west: no answer
+  1m37s39ms  call     promote/owed-19 (database), attempt 2

@@ -24,6 +24,6 @@ expect: |
   10m18s10ms outcome  tell: applied, done
   10m18s20ms call     settle (wait), attempt 1
   10m19s20ms outcome  settle: applied, done
-  10m19s30ms answers  table 5: ledger = us-east for 1s (dialled by move-ledger-31-xth3/dial: a workflow's stage)
-  10m19s35ms answers  table 6: ledger = us-east for 10s (dialled by move-ledger-31-xth3/dial: a workflow's stage)
+  10m19s30ms answers  table 5: ledger = us-east for 1s (dialled by move-ledger-29-xth3/dial: a workflow's stage)
+  10m19s35ms answers  table 6: ledger = us-east for 10s (dialled by move-ledger-29-xth3/dial: a workflow's stage)
   10m19s40ms over     move-ledger succeeded

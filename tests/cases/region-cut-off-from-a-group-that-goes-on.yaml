@@ -17,8 +17,8 @@ expect: |
   1m26s      answers  table 6: ledger-api = eu-west for 3s (not dialled yet: the policy's first choice)
   1m27s      answers  table 7: ledger-api = eu-west for 2s (not dialled yet: the policy's first choice)
   1m28s      answers  table 8: ledger-api = eu-west for 1s (not dialled yet: the policy's first choice)
-  1m30s10ms  answers  table 9: ledger-api = us-east for 1s (dialled by move-19-xth3/dial: a workflow's stage)
-  1m30s15ms  answers  table 10: ledger-api = us-east for 10s (dialled by move-19-xth3/dial: a workflow's stage)
+  1m30s10ms  answers  table 9: ledger-api = us-east for 1s (dialled by move-18-xth3/dial: a workflow's stage)
+  1m30s15ms  answers  table 10: ledger-api = us-east for 10s (dialled by move-18-xth3/dial: a workflow's stage)
   1m30s20ms  over     move succeeded
   4m         world    ledger is fLf
   4m10s      flip     eu-west no_quorum -> healthy (generation 2): every layer passes

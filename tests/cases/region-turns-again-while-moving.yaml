@@ -36,15 +36,15 @@ expect: |
   3m20s20ms  look     promote-database (database), attempt 1
   3m21s20ms  outcome  promote-database: not applied, it was not done
   3m21s811ms call     promote-database (database), attempt 2
-  3m25s      trigger  petstore-failover blocked: workflow `petstore-failover` is in use by `petstore-failover-20-xth3`, which is not over
+  3m25s      trigger  petstore-failover blocked: workflow `petstore-failover` is in use by `petstore-failover-19-xth3`, which is not over
   5m11s821ms look     promote-database (database), attempt 2
   5m12s821ms outcome  promote-database: not applied, it was not done
   5m14s527ms call     promote-database (database), attempt 3
   5m15s527ms outcome  promote-database: applied, done
   5m15s537ms call     demote-database (database), attempt 1
-  5m15s537ms answers  table 15: petstore = us-east for 5s (dialled by petstore-failover-20-xth3/dial: a workflow's stage)
+  5m15s537ms answers  table 15: petstore = us-east for 5s (dialled by petstore-failover-19-xth3/dial: a workflow's stage)
   5m16s      world    petstore-db is sw
   5m16s537ms outcome  demote-database: applied, done
   5m16s547ms over     petstore-failover succeeded
   5m16s547ms trigger  petstore-failover idle: nothing to move out of eu-west
-  5m16s547ms answers  table 16: petstore = us-east for 10s (dialled by petstore-failover-20-xth3/dial: a workflow's stage)
+  5m16s547ms answers  table 16: petstore = us-east for 10s (dialled by petstore-failover-19-xth3/dial: a workflow's stage)

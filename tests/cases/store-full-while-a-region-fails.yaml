@@ -23,7 +23,7 @@ expect: |
   3m1s590ms  outcome  prescale: applied, done
   3m1s590ms  outcome  promote-database: applied, done
   3m1s600ms  call     demote-database (database), attempt 1
-  3m1s600ms  answers  table 5: petstore = us-east for 5s (dialled by petstore-failover-22-xth3/dial: a workflow's stage)
-  3m1s605ms  answers  table 6: petstore = us-east for 10s (dialled by petstore-failover-22-xth3/dial: a workflow's stage)
+  3m1s600ms  answers  table 5: petstore = us-east for 5s (dialled by petstore-failover-21-xth3/dial: a workflow's stage)
+  3m1s605ms  answers  table 6: petstore = us-east for 10s (dialled by petstore-failover-21-xth3/dial: a workflow's stage)
   3m2s600ms  outcome  demote-database: applied, done
   3m2s610ms  over     petstore-failover succeeded

@@ -19,8 +19,8 @@ expect: |
   3m16s10ms  outcome  prescale: applied, done
   3m16s10ms  outcome  promote-database: applied, done
   3m16s20ms  call     demote-database (database), attempt 1
-  3m16s20ms  answers  table 5: petstore = us-east for 5s (dialled by petstore-failover-20-xth3/dial: a workflow's stage)
-  3m16s25ms  answers  table 6: petstore = us-east for 10s (dialled by petstore-failover-20-xth3/dial: a workflow's stage)
+  3m16s20ms  answers  table 5: petstore = us-east for 5s (dialled by petstore-failover-19-xth3/dial: a workflow's stage)
+  3m16s25ms  answers  table 6: petstore = us-east for 10s (dialled by petstore-failover-19-xth3/dial: a workflow's stage)
   3m17s20ms  outcome  demote-database: applied, done
   3m17s30ms  over     petstore-failover succeeded
   5m         world    sessions/eu-west is ???

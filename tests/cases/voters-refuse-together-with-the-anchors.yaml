@@ -21,6 +21,6 @@ expect: |
   5m13s10ms  outcome  tell: applied, done
   5m13s20ms  call     settle (wait), attempt 1
   5m14s20ms  outcome  settle: applied, done
-  5m14s30ms  answers  table 5: ledger = us-east for 1s (dialled by move-ledger-26-xth3/dial: a workflow's stage)
-  5m14s35ms  answers  table 6: ledger = us-east for 10s (dialled by move-ledger-26-xth3/dial: a workflow's stage)
+  5m14s30ms  answers  table 5: ledger = us-east for 1s (dialled by move-ledger-25-xth3/dial: a workflow's stage)
+  5m14s35ms  answers  table 6: ledger = us-east for 10s (dialled by move-ledger-25-xth3/dial: a workflow's stage)
   5m14s40ms  over     move-ledger succeeded

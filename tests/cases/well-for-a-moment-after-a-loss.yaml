@@ -17,8 +17,8 @@ expect: |
   1m31s10ms  outcome  prescale: applied, done
   1m31s10ms  outcome  promote-database: applied, done
   1m31s20ms  call     demote-database (database), attempt 1
-  1m31s20ms  answers  table 5: petstore = us-east for 5s (dialled by petstore-failover-20-xth3/dial: a workflow's stage)
-  1m31s25ms  answers  table 6: petstore = us-east for 10s (dialled by petstore-failover-20-xth3/dial: a workflow's stage)
+  1m31s20ms  answers  table 5: petstore = us-east for 5s (dialled by petstore-failover-19-xth3/dial: a workflow's stage)
+  1m31s25ms  answers  table 6: petstore = us-east for 10s (dialled by petstore-failover-19-xth3/dial: a workflow's stage)
   1m32s20ms  outcome  demote-database: applied, done
   1m32s30ms  over     petstore-failover succeeded
   3m         world    sessions/eu-west is Lff

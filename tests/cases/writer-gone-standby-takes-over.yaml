@@ -14,8 +14,8 @@ expect: |
   1m25s      answers  table 4: ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
   1m35s10ms  call     promote (database), attempt 1
   1m36s10ms  outcome  promote: applied, done
-  1m36s20ms  answers  table 5: ledger-api = us-east for 5s (dialled by move-18-xth3/dial: a workflow's stage)
-  1m36s25ms  answers  table 6: ledger-api = us-east for 10s (dialled by move-18-xth3/dial: a workflow's stage)
+  1m36s20ms  answers  table 5: ledger-api = us-east for 5s (dialled by move-17-xth3/dial: a workflow's stage)
+  1m36s25ms  answers  table 6: ledger-api = us-east for 10s (dialled by move-17-xth3/dial: a workflow's stage)
   1m36s30ms  over     move succeeded
   3m         world    ledger-db is xw
   3m10s      flip     eu-west no_quorum -> degraded (generation 2): eu-west/quorum/ledger-db: connection refused; the writer is still working

@@ -40,10 +40,12 @@ fn shrink(mut scenario: Scenario, mut breach: Breach) -> (Scenario, Breach) {
 
 /// A long run reports this many seeds before it gives up.
 const FAILURES_MAX: usize = 8;
+/// Seeds that have found defects.
+const FOUND: &[u64] = &[23943];
 
 #[test]
 fn clients_get_the_best_region_whatever_is_combined() {
-    let failures = seeds(35).filter_map(|seed| {
+    let failures = FOUND.iter().copied().chain(seeds(35)).filter_map(|seed| {
         let scenario = Scenario::of(seed);
         let breach = play(&scenario).err()?;
         let (scenario, Breach { rule, what }) = shrink(scenario, breach);

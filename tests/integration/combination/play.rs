@@ -208,11 +208,9 @@ impl<'a> Run<'a> {
 
     fn lose(&mut self, region: Region) {
         let listing = self.listing(0);
-        // Until `fall` is reached, a region that was unknown counts as healthy, and may return for that moment.
-        let is_measured = self.sites.all[0].states[&region] != State::Unknown;
         self.turn(None, region, State::Dead);
         // `diff` shows a loss before spill reacts to it.
-        if is_measured && !self.spills() {
+        if !self.spills() {
             self.check_forecast(Rule::Diff, 0, |service, clients| {
                 listing.variants(service, clients, Some(region))
             });

@@ -8,7 +8,7 @@
 //!              rise × Pass
 //! ```
 //! `fall` Unknown results in a row make the verdict `Unknown`. The conclusion from before is kept and applies
-//! again as soon as a Pass or Fail arrives. Unknown results neither add to a streak nor break one, so that
+//! again as soon as a result confirms it. Unknown results neither add to a streak nor break one, so that
 //! what could not be measured changes nothing.
 //!
 //! What an earlier process or configuration concluded is presumed: the verdict is `Unknown` until a result
@@ -65,7 +65,7 @@ pub struct Window {
     seen: bool,
     /// Results in a row that contradict `known`, or `presumed` if nothing is known yet.
     against: u32,
-    /// Unknown results in a row.
+    /// Unknown results in a row. From `fall` on, only a result that decides the verdict resets it.
     unknown: u32,
     /// When the first of these Unknown results arrived.
     unknown_since: Option<Mono>,
@@ -124,12 +124,17 @@ impl Window {
     }
 
     fn result(&mut self, pass: bool, description: &str) {
+        let unknown = self.unknown;
         self.clear_unknown();
         let needed = if pass { self.rise } else { self.fall };
         let believed = self.known.or(self.presumed);
         if believed != Some(pass) {
             self.against += 1;
             if believed.is_some() && self.against < needed {
+                // Otherwise a failure would turn `Unknown` into `Pass`, and bring clients back.
+                if unknown >= self.fall {
+                    self.unknown = unknown;
+                }
                 return;
             }
         }
@@ -257,10 +262,12 @@ mod tests {
     fn unknown_neither_adds_nor_breaks() {
         // One unknown between two failures: still two failures in a row.
         assert_eq!(run(&mut window(), "pfuf"), "PPPF");
-        // Two unknown results in a row show as unknown until the next known result.
+        // Two unknown results in a row show as unknown until a result confirms the conclusion, or enough refute it.
         assert_eq!(run(&mut window(), "puup"), "PPUP");
-        assert_eq!(run(&mut window(), "puuff"), "PPUPF");
-        assert_eq!(run(&mut window(), "fuuppp"), "FFUFFP");
+        assert_eq!(run(&mut window(), "puuff"), "PPUUF");
+        assert_eq!(run(&mut window(), "puufp"), "PPUUP");
+        assert_eq!(run(&mut window(), "fuuppp"), "FFUUUP");
+        assert_eq!(run(&mut window(), "fuupf"), "FFUUF");
         // Nothing was ever known: the verdict stays unknown, whatever the count.
         assert_eq!(run(&mut window(), "uup"), "UUP");
     }
