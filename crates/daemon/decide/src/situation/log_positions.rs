@@ -16,6 +16,9 @@ use crate::storage::Storage;
 
 /// The shortest time between two writes of one changed position.
 const KEPT_EVERY: Duration = Duration::from_secs(10);
+/// The same while the writer is lost. After a crash, the time since the last write counts as unobserved, and too much of
+/// it makes a failover ask.
+const LOST_KEPT_EVERY: Duration = Duration::from_secs(1);
 /// Prefix of the state keys; the cluster's name follows.
 const KEY: &str = "position/";
 
@@ -127,7 +130,8 @@ impl Positions {
         for (name, known) in &self.known {
             let is_due = self.kept.get(name).is_none_or(|(kept, at)| {
                 let is_urgent = all || kept.rewinds.branches() != known.rewinds.branches();
-                (is_urgent || now.mono.since(*at) >= KEPT_EVERY) && kept != known
+                let every = if known.log.is_unconfirmed() { LOST_KEPT_EVERY } else { KEPT_EVERY };
+                (is_urgent || now.mono.since(*at) >= every) && kept != known
             });
             if is_due {
                 storage.put_local(format!("{KEY}{name}"), known);

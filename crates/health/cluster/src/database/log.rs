@@ -105,6 +105,11 @@ impl WriterLog {
         self.watch.map_or(Duration::ZERO, |watch| watch.until(now).gap)
     }
 
+    /// Whether the last round has learned nothing of the writer.
+    pub fn is_unconfirmed(&self) -> bool {
+        self.watch.is_some_and(|watch| watch.last > self.at)
+    }
+
     /// This log, or `other` if that is further ahead. On the same timeline, the record of observation gaps is this
     /// log's.
     #[must_use]
