@@ -68,6 +68,11 @@ impl Memory {
         matches!(&self.family, Family::Writer(history) if history.crashes.looping().is_some())
     }
 
+    /// Whether the writer of a database could not commit, and no heartbeat has passed since.
+    pub fn has_stuck_writer(&self) -> bool {
+        matches!(&self.family, Family::Writer(history) if history.stuck.is_some())
+    }
+
     /// What each voter reported in this round, which was judged at `now`.
     pub fn member_reports(
         &self,

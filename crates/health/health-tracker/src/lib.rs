@@ -145,6 +145,11 @@ impl GroupState {
         self.memory.seen_well()
     }
 
+    /// Whether the group is a database whose writer could not commit, and has not been seen to commit since.
+    pub fn has_stuck_writer(&self) -> bool {
+        self.memory.has_stuck_writer()
+    }
+
     /// Whether the group is a database whose writer is in a crash loop.
     pub fn has_crashing_writer(&self) -> bool {
         self.memory.has_crashing_writer()

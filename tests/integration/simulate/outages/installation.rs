@@ -194,11 +194,20 @@ impl<W: World> Installation<W> {
         self.sites.iter().position(|site| site.links.1 && site.daemon.as_ref().is_some_and(Daemon::decides))
     }
 
-    /// The region to which DNS sends clients.
+    /// The region to which DNS sends clients. After SERVFAIL, a resolver asks the next site.
     pub fn clients(&self) -> usize {
-        let daemon = self.daemon();
-        let shop = daemon.setup().config.services.id("shop").unwrap();
-        daemon.traffic().choice(shop).unwrap().regions()[0].0 as usize
+        self.answers().flatten().next().expect("no site answers")
+    }
+
+    /// The answers of the sites that run, beginning with those that reach the store.
+    pub fn answers(&self) -> impl Iterator<Item = Option<usize>> {
+        let sites = [true, false]
+            .into_iter()
+            .flat_map(move |has_store| self.sites.iter().filter(move |it| it.links.1 == has_store));
+        sites.filter_map(|site| site.daemon.as_ref()).map(|daemon| {
+            let shop = daemon.setup().config.services.id("shop").unwrap();
+            daemon.traffic().choice(shop).unwrap().regions().first().map(|region| region.0 as usize)
+        })
     }
 
     pub fn executions(&self) -> Vec<ExecutionView> {

@@ -164,9 +164,11 @@ impl Daemon {
         self.positions.round(&config, &round, now);
         self.oversight.share_rewinds(&mut self.positions, &self.storage, name);
         self.refusals.round(&config, &round, now.mono);
+        let needs_heartbeat = config.clusters[cluster].kind.heartbeat().is_some()
+            && (was_stuck || self.senses.groups[group].has_stuck_writer());
         // A blind site would wrongly record all nodes as unreachable.
         if self.senses.self_check.blind().is_none()
-            && let Some((key, nodes)) = self.nodes.take(&config, &round, now)
+            && let Some((key, nodes)) = self.nodes.take(&config, &round, needs_heartbeat, now)
         {
             self.storage.put_local(key, nodes);
         }

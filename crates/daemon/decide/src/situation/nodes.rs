@@ -6,7 +6,7 @@ mod facts;
 use std::collections::BTreeMap;
 
 use pointsman_base::{Now, RegionId};
-use pointsman_cluster::{DatabaseFacts, Facts, NodeView, Round};
+use pointsman_cluster::{DatabaseFacts, Facts, LinearizableResult, NodeView, Round};
 use pointsman_config::{Config, SystemFamily};
 use pointsman_workflow::{NodeRole, SeenDatabase, SeenNode};
 use serde::Deserialize;
@@ -44,10 +44,13 @@ impl Nodes {
     }
 
     /// Processes a round of a database over regions; returns what must be stored, and under which key.
+    ///
+    /// `needs_heartbeat`: a writer that could not commit keeps that role until a heartbeat passes.
     pub(crate) fn take(
         &mut self,
         config: &Config,
         round: &Round,
+        needs_heartbeat: bool,
         now: Now,
     ) -> Option<(String, &SeenDatabase)> {
         let group = &config.groups[round.group];
@@ -62,7 +65,15 @@ impl Nodes {
         database.asked = now.wall.checked_sub(round.took).ok();
         let mut roles: BTreeMap<RegionId, NodeRole> = BTreeMap::new();
         for (member, view) in group.members.iter().zip(&round.views) {
-            let role = role(view);
+            let known = database.nodes.get(&**config.regions.name(member.region));
+            let has_committed =
+                facts(view).is_some_and(|it| it.heartbeat == Some(LinearizableResult::Passed));
+            let role = match (known.map(|it| it.role), role(view)) {
+                (Some(NodeRole::Stuck), NodeRole::Writer) if needs_heartbeat && !has_committed => {
+                    NodeRole::Stuck
+                }
+                (_, role) => role,
+            };
             roles.entry(member.region).and_modify(|known| *known = role.max(*known)).or_insert(role);
         }
         for (region, role) in roles {

@@ -35,7 +35,7 @@ const COMMANDS_MAX: usize = 2;
 const DISTORTION_SHOWS_WITHIN: u64 = 15;
 const PRESCALE: u64 = 40;
 /// Seeds that have found defects.
-const FOUND: &[u64] = &[15, 16, 211, 1002, 2026];
+const FOUND: &[u64] = &[15, 16, 211, 1002, 2026, 23543, 23550];
 
 struct History {
     it: Installation<Modelled>,
@@ -150,7 +150,11 @@ impl History {
         if self.it.clients() != episode.home {
             self.it.database.rebuild(episode.home);
         }
-        self.pass(40, episode)
+        self.pass(40, episode)?;
+        if self.it.answers().any(|answer| answer != Some(self.it.clients())) {
+            return Err("the sites give different answers after the repair".to_owned());
+        }
+        Ok(())
     }
 
     /// Passes the time before the outage. Returns the predicted time, if its recovery is to be unattended.
