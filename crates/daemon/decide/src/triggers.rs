@@ -136,8 +136,10 @@ impl Triggers {
 }
 
 impl PendingMoves for Triggers {
-    fn holds_down(&self, workflow: usize) -> bool {
-        self.watches_of(workflow).iter().any(|watch| matches!(watch.state, TriggerState::Holding { .. }))
+    fn holds_down(&self, setup: &Setup, engine: &Engine, workflow: usize) -> bool {
+        self.watches_of(workflow).iter().any(|watch| {
+            matches!(watch.state, TriggerState::Holding { .. }) && watch.is_unstarted(setup, engine)
+        })
     }
 
     fn will_rejoin(&self, cluster: &str, region: &str) -> bool {
@@ -178,6 +180,11 @@ pub(super) struct Watch {
 pub(super) const NOTIFY_BLOCKED_AFTER: Duration = Duration::from_secs(60);
 
 impl Watch {
+    /// After a restart, only the engine knows that the workflow has run for this turn.
+    fn is_unstarted(&self, setup: &Setup, engine: &Engine) -> bool {
+        self.state.turn() > Some(engine.ran(self.names(setup).0, &self.health_key(setup)).unwrap_or_default())
+    }
+
     /// A watch for each trigger, in the order of the configuration.
     fn all(setup: &Setup) -> Vec<Self> {
         let uses = setup.config.workflows.iter().enumerate();

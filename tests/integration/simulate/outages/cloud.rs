@@ -6,9 +6,9 @@ use pointsman_test_support::seeds;
 use pointsman_testbed::database::Fault;
 use pointsman_workflow::{OrderVerb, RequestState, Subject, Survival};
 
-use super::installation::{EU, Installation, Layout, REGIONS, US};
+use super::installation::{EU, Installation, Layout, US};
 use super::modelled::Modelled;
-use super::run_failover;
+use super::{move_to, run_failover};
 
 type Trial = Installation<Modelled>;
 
@@ -16,6 +16,8 @@ type Trial = Installation<Modelled>;
 const FENCED_WITHIN: u64 = 30;
 /// The stage's timeout, and one check.
 const ASKED_WITHIN: u64 = 720;
+/// Seeds that have found defects.
+const FOUND: &[u64] = &[23534];
 
 fn start(layout: Layout, reply: Option<RequestState>, delay: Option<u64>) -> Trial {
     let keys = "unreachable_writer: promote\n      time_to_truth: 10s\n      promote_with: [promote]";
@@ -42,17 +44,13 @@ impl Trial {
     }
 
     fn gives_role_back(&mut self) -> bool {
-        let mut back = run_failover();
-        if let OrderKind::Run { activate, deactivate, .. } = &mut back {
-            (*activate, *deactivate) = (Some(REGIONS[EU].to_owned()), REGIONS[US].to_owned());
-        }
-        self.try_order(back).is_ok()
+        self.try_order(move_to(EU)).is_ok()
     }
 }
 
 #[test]
 fn a_request_is_sent_once_and_ends_with_one_writer() {
-    for seed in seeds(12) {
+    for seed in FOUND.iter().copied().chain(seeds(12)) {
         let rng = &mut Rng::with_seed(seed);
         let layout = if rng.bool() { Layout::OneSite } else { Layout::ThreeSites };
         let reply = if rng.bool() { RequestState::Accepted } else { RequestState::Unconfirmed };

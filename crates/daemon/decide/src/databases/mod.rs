@@ -58,8 +58,8 @@ const NOTIFIED: &str = "alert/";
 
 /// What the triggers are about to do. An alert waits while the repair is on its way.
 pub(crate) trait PendingMoves {
-    /// Whether a trigger of the workflow waits for the end of its hold-down.
-    fn holds_down(&self, workflow: usize) -> bool;
+    /// Whether a trigger of the workflow waits for the end of its hold-down, and has not run for this outage yet.
+    fn holds_down(&self, setup: &Setup, engine: &Engine, workflow: usize) -> bool;
     /// Whether a trigger takes care of the region's servers.
     fn will_rejoin(&self, cluster: &str, region: &str) -> bool;
 }

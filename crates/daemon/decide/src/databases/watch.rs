@@ -191,7 +191,7 @@ impl Oversight {
         }
         let is_moving = || {
             engine.holder(&scope.op.cluster).is_some_and(|holder| holder.runs && !holder.is_for_return)
-                || scope.workflows.iter().any(|workflow| triggers.holds_down(*workflow))
+                || scope.workflows.iter().any(|workflow| triggers.holds_down(setup, engine, *workflow))
         };
         // The time in which a server may restart, and in which a trigger would notice that it has not.
         let cluster = &setup.config.clusters[scope.id];

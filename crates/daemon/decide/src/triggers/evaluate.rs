@@ -52,10 +52,7 @@ impl Triggers {
     }
 
     fn unstarted(&self, setup: &Setup, engine: &Engine) -> impl Iterator<Item = &Watch> {
-        self.watches.iter().filter(|watch| watch.state.waits()).filter(|watch| {
-            watch.state.turn()
-                > Some(engine.ran(watch.names(setup).0, &watch.health_key(setup)).unwrap_or_default())
-        })
+        self.watches.iter().filter(|watch| watch.state.waits() && watch.is_unstarted(setup, engine))
     }
 
     /// Makes the forecast for a trigger, so that operators learn before its hold-down is over what will prevent the
