@@ -31,7 +31,8 @@ pub enum Difference {
     /// Omits optional records from a datagram that would be too long if all names were written in full, since
     /// compression differs between servers. These are addresses, and the SOA record of a negative answer (RFC
     /// 2308 §2.2 allows that; the answer is then not cached). BIND leaves out the additional section at 512
-    /// bytes even if it would fit.
+    /// bytes even if it would fit. The engine, which writes the target of a CNAME in full, may lack room for sibling
+    /// glue (RFC 9471 §3.2).
     NoRoom,
     /// Answers ANY with all records, or with another set than the engine does. RFC 8482 §4.1: any one set is enough.
     AnySet,
@@ -69,8 +70,9 @@ pub const KNOWN: &[(Difference, &[Kind])] = {
 pub struct Case<'a> {
     pub apex: &'a Name,
     pub rtype: RecordType,
-    /// The engine's reply over TCP to the same query.
+    /// The engine's reply over TCP to the same query, and its size in bytes.
     pub whole: &'a Reply,
+    pub whole_octets: usize,
     /// Size limit of a reply, and size of the other server's reply, in bytes.
     pub limit: usize,
     pub octets: usize,
@@ -228,6 +230,11 @@ fn additional(
         let is_wild = !case.owners.contains(&owner) || owner.as_wire().starts_with(b"\x01*");
         is_service || is_wild || owns_elsewhere || (cut.is_none() && is_at_cut(&owner)) || has(&["AFSDB"])
     };
+    let is_crowded_out = |line: &str| {
+        case.whole_octets > case.limit
+            && case.whole.sections[ADDITIONAL].contains(line)
+            && cut.is_some_and(|cut| !is_below(owner_of(line), cut))
+    };
     let [one, other] = [&ours.sections[ADDITIONAL], &theirs.sections[ADDITIONAL]];
     let missing = one.difference(other).map(|line| {
         let excuse = match (kind, cut) {
@@ -242,6 +249,7 @@ fn additional(
         let excuse = match () {
             () if servers.contains(owner_of(line)) => Some(Difference::ServersBesideAnswer),
             () if is_optional(line) => Some(Difference::OptionalTargets),
+            () if is_crowded_out(line) => Some(Difference::NoRoom),
             () => None,
         };
         (line.clone(), excuse)

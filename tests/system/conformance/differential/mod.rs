@@ -87,9 +87,9 @@ fn question(rng: &mut Rng, made: &Made) -> Option<Asked> {
     Some(Asked { query, rtype, over_tcp, payload, shown })
 }
 
-/// The engine's reply, and its complete reply over TCP. The reply over UDP must be part of the complete one, with TC
-/// set if a required record is missing.
-fn our_answer(table: &Table, asked: &Asked) -> (Message, Reply) {
+/// The engine's reply, and its complete reply over TCP with the size of that. The reply over UDP must be part of the
+/// complete one, with TC set if a required record is missing.
+fn our_answer(table: &Table, asked: &Asked) -> (Message, Reply, usize) {
     let raw = engine(table, &asked.query, asked.over_tcp).expect("it answers");
     let whole_raw = engine(table, &asked.query, true).expect("it answers");
     let (message, whole) = (Message::read(&raw).unwrap(), Reply::from(Message::read(&whole_raw).unwrap()));
@@ -104,7 +104,7 @@ fn our_answer(table: &Table, asked: &Asked) -> (Message, Reply) {
             assert!(reply.sections[ADDITIONAL].is_subset(&whole.sections[ADDITIONAL]), "{}", asked.shown);
         }
     }
-    (message, whole)
+    (message, whole, whole_raw.len())
 }
 
 #[test]
@@ -135,14 +135,22 @@ fn agrees_with_knot_nsd_and_bind() {
             asking.into_iter().map(|asking| asking.join().unwrap()).collect()
         });
         for (nth, asked) in questions.iter().enumerate() {
-            let (ours, whole) = our_answer(&table, asked);
+            let (ours, whole, whole_octets) = our_answer(&table, asked);
             let (rtype, limit) = (asked.rtype, asked.limit());
             for (peer, answers) in peers.iter().zip(&answers) {
                 compared += 1;
                 let theirs = &answers[nth];
                 let octets = theirs.len();
-                let case =
-                    Case { apex: &apex, rtype, whole: &whole, limit, octets, owners: &owners, cuts: &cuts };
+                let case = Case {
+                    apex: &apex,
+                    rtype,
+                    whole: &whole,
+                    whole_octets,
+                    limit,
+                    octets,
+                    owners: &owners,
+                    cuts: &cuts,
+                };
                 let theirs = Message::read(theirs)
                     .unwrap_or_else(|why| panic!("{:?}: {}: {why}", peer.kind, asked.shown));
                 match compare(peer.kind, &case, &ours, &theirs) {
