@@ -302,8 +302,10 @@ impl KeyRing {
     pub fn signs_zone(&self, tag: u16) -> bool {
         let signer = |key: &&KeyRecord| key.role.signs_zone();
         let active = self.keys.iter().filter(signer).find(|key| key.is(KeyState::Active));
-        // A zone's first key signs from the start: no resolver relies on it yet.
-        let first = || self.keys.iter().filter(signer).find(|key| key.state().0.is_published());
+        // A zone's first key signs from the start: no resolver relies on it yet. No key is active after a cancelled
+        // unsigning either. A retired key must not take over then, because its removal would not wait for its signatures.
+        let published = self.keys.iter().filter(signer).filter(|key| key.state().0.is_published());
+        let first = || published.min_by_key(|key| key.is(KeyState::Retired));
         active.or_else(first).is_some_and(|key| key.tag == tag)
     }
 

@@ -441,6 +441,11 @@ proptest! {
 }
 
 #[test]
+fn a_retired_key_does_not_sign_again_after_a_cancelled_unsigning() {
+    live(17_822_775_810_009_996_562, 150).unwrap();
+}
+
+#[test]
 fn simulations_include_rollovers() {
     let rolled: usize = (0..100).map(|seed| live(seed, 150).unwrap()).sum();
     assert!(rolled > 100, "only {rolled} keys came into use: the worlds above prove nothing");
