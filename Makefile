@@ -2,6 +2,9 @@
 
 .PHONY: fleet demo fuzz simulate simulate-outages simulate-promotions combinations failovers outages soak test test-clean test-long check-oldest-rust lint lint-page lint-python lint-shell doc manual deny bench bench-peers dist install package release clean
 
+# debian/rules runs in another directory, and must not inherit a relative BINARY from the command line.
+MAKEOVERRIDES =
+
 # The compiler is faster with huge pages; see tests/build.sh. These targets start no server that would inherit this.
 dist release lint doc: export MALLOC_CONF = thp:always,metadata_thp:always
 
