@@ -248,6 +248,36 @@ fn pause_lets_running_calls_finish_and_starts_no_new_ones() {
 }
 
 #[test]
+fn an_attempt_that_may_not_be_made_does_not_stay_running() {
+    for is_paused in [true, false] {
+        let mut run = Run::new(5);
+        run.start(&plan(EVENTFUL), flip(1)).unwrap();
+        run.advance();
+        run.stored();
+        run.advance();
+        // The intents are on their way to the store.
+        let all = whole(&run);
+        match is_paused {
+            true => drop(run.order(all.clone(), OrderVerb::Pause).unwrap()),
+            false => run.engine.disarm(Some("the state is behind".to_owned())),
+        }
+        run.stored();
+        settle(&mut run);
+        assert!(!stages(&run).contains(&"promote"));
+        assert_eq!(state(&run, "promote"), "backing_off");
+
+        match is_paused {
+            true => drop(run.order(all, OrderVerb::Resume).unwrap()),
+            false => run.engine.disarm(None),
+        }
+        settle(&mut run);
+        assert!(stages(&run).contains(&"promote"));
+        run.calm();
+        run.check_ends();
+    }
+}
+
+#[test]
 fn cancel_waits_for_running_calls_and_unknown_outcomes() {
     let mut run = begun(EVENTFUL);
     let of = whole(&run);

@@ -260,12 +260,24 @@ impl Execution {
                 } else {
                     next.wake(overdue);
                 }
-            } else if !self.is_in_active_part(stage) && act == Act::Apply {
+            } else if let Some(why) = self.why_not_attempted(stage, context).filter(|_| act == Act::Apply) {
                 // The call was certainly never dispatched: only this process could have dispatched it.
-                let reason = "not started: the execution is ending".to_owned();
-                let outcome = Outcome::not_applied(reason, RetryAdvice::Backoff);
+                let outcome = Outcome::not_applied(format!("not started: {why}"), RetryAdvice::Backoff);
                 next.records.push(self.answer(stage, intent.index, act, outcome, true, context));
             }
+        }
+    }
+
+    /// Why no attempt of a stage may be dispatched now, even if its intent is durable.
+    fn why_not_attempted(&self, stage: &Stage, context: &Context<'_>) -> Option<&'static str> {
+        if !self.is_in_active_part(stage) {
+            Some("the execution is ending")
+        } else if self.held() {
+            Some("the execution is paused")
+        } else if !context.armed && changes_role(stage) {
+            Some("role changes are disarmed")
+        } else {
+            None
         }
     }
 
@@ -365,8 +377,7 @@ impl Execution {
     fn call(&self, context: &Context<'_>, next: &mut Next) {
         for (position, stage) in self.stages.iter().enumerate() {
             let (intent, act) = match &stage.phase {
-                Phase::Running { .. } if !context.armed && changes_role(stage) => continue,
-                Phase::Running { intent } if self.is_in_active_part(stage) && !self.held() => {
+                Phase::Running { intent } if self.why_not_attempted(stage, context).is_none() => {
                     (*intent, Act::Apply)
                 }
                 Phase::Checking { .. } if !context.armed && stage.request.is_sent() => continue,
