@@ -204,9 +204,16 @@ impl<W: World> Installation<W> {
         let sites = [true, false]
             .into_iter()
             .flat_map(move |has_store| self.sites.iter().filter(move |it| it.links.1 == has_store));
-        sites.filter_map(|site| site.daemon.as_ref()).map(|daemon| {
+        sites.filter_map(|site| {
+            let daemon = site.daemon.as_ref()?;
             let shop = daemon.setup().config.services.id("shop").unwrap();
-            daemon.traffic().choice(shop).unwrap().regions().first().map(|region| region.0 as usize)
+            let region =
+                daemon.traffic().choice(shop).unwrap().regions().first().map(|region| region.0 as usize);
+            assert!(
+                region.is_some() || site.has_read_promotion,
+                "only a missed promotion excuses a SERVFAIL"
+            );
+            Some(region)
         })
     }
 
