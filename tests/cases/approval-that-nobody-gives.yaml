@@ -33,6 +33,7 @@ expect: |
   12m10ms    call     ask (approval), attempt 2
   12m1s10ms  outcome  ask: asks: Give up eu-west? 2 persons must approve
   12m1s15ms  answers  table 10: ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
+  12m1s15ms  tell     on-call: move-14-xth3 (from eu-west to us-east) waits for an operator: ask is asking: Give up eu-west? 2 persons must approve
   13m        order    decline move ask
   13m5ms     reply    move-14-xth3
   13m5ms     tell     on-call: move-14-xth3 (from eu-west to us-east) waits for an operator: ask is declined: declined by alice: scenario

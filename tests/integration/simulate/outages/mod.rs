@@ -492,3 +492,32 @@ fn no_history_changes_the_outcome_of_an_outage() {
         }
     }
 }
+
+#[test]
+fn a_question_that_returns_after_another_one_is_sent_again() {
+    let mut it = Installation::new(OneSite, &[]);
+    let retry = |it: &mut Installation| {
+        let execution = it.executions().pop().unwrap().id;
+        let of = pointsman_workflow::Subject::Stage { execution, stage: "promote".to_owned() };
+        it.order(OrderKind::Steer {
+            of,
+            verb: OrderVerb::Retry,
+            question: None,
+            even_if: Default::default(),
+        });
+    };
+    it.servers[EU] = PoweredOff;
+    it.within(120, |it| it.was_paged("promote is asking"));
+    retry(&mut it);
+    it.pass(30);
+    assert_eq!(it.times_paged("promote is asking"), 1, "the newest page still applies");
+
+    it.servers[US] = Crashed;
+    retry(&mut it);
+    it.within(600, |it| it.was_paged("promote is failed"));
+    it.servers[US] = Standby;
+    retry(&mut it);
+    it.within(60, |it| it.times_paged("promote is asking") == 2);
+    it.answer(OrderVerb::Approve);
+    it.within(30, |it| it.commits_in(US));
+}

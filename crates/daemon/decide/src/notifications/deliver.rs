@@ -111,6 +111,13 @@ impl Notices {
         }
         let (channels, message) = (self.audience(setup, execution), (execution.clone(), about.clone()));
         let told = self.delivered.entry(execution.clone()).or_default();
+        // The stage's earlier questions are sent again if they return. Their keys stay, to resolve their incidents.
+        let asking = stage_of_question(about);
+        for (_, channels) in
+            told.iter_mut().filter(|(it, _)| asking.is_some() && stage_of_question(it) == asking)
+        {
+            channels.remove(channel);
+        }
         told.entry(about.clone()).or_default().insert(channel.clone());
         let key = format!("{KEY}{execution}");
         if self.messages.contains_key(&message) {
@@ -285,6 +292,10 @@ fn subject(decision: &Decision) -> String {
         }
     };
     format!("{stage}{QUESTION}{:08x}", stable_hash(identity.as_bytes()) >> 32)
+}
+
+fn stage_of_question(subject: &str) -> Option<&str> {
+    subject.rsplit_once(QUESTION).map(|(stage, _)| stage)
 }
 
 /// The text with every word that contains a digit replaced by `#`.
