@@ -115,9 +115,11 @@ fn an_outage_soon_after_a_failback_fails_over_only_to_a_standby() {
             it.database.rebuild(US);
         }
         it.pass(30);
+        it.pages.clear();
         it.database.set_fault(EU, Some(Fault::PoweredOff));
         it.pass(90);
         assert_eq!([it.serves(), it.database.is_open(US)], [has_rejoined; 2], "{:#?}", it.story);
+        assert!(has_rejoined || it.was_paged("start or repair the last writer"), "{:#?}", it.pages);
     }
 }
 
