@@ -184,6 +184,7 @@ fn start(own: &GuardUnit, files: &[(PathBuf, String)]) -> Result<(), String> {
 
 async fn until_vouching(guard: &GuardSettings, own: &GuardUnit) -> Result<(), String> {
     let (until, unit) = (Clock.deadline(guard.store.lease + VOUCHES_WITHIN), own.name());
+    let mut doubt = None;
     while until.sleep(POLL_EVERY).await.is_ok() {
         if property(&unit, "NRestarts")? != "0" {
             return Err(format!(
@@ -194,13 +195,17 @@ async fn until_vouching(guard: &GuardSettings, own: &GuardUnit) -> Result<(), St
         let is_active = property(&unit, "ActiveState")? == "active";
         match guard.registration().await {
             Ok(Registration::Vouches) if is_active => return Ok(()),
-            Ok(Registration::Unverified(why)) if is_active => {
-                return Err(format!("the server is not guarded: {why}"));
-            }
+            // On a busy host, the guard may reach etcd before its first login has succeeded.
+            Ok(Registration::Unverified(why)) if is_active => doubt = Some(why),
             _ => {}
         }
     }
-    Err(format!("the guard has not registered in time, and shows: {}", property(&unit, "StatusText")?))
+    Err(match doubt {
+        Some(why) => format!("the server is not guarded: {why}"),
+        None => {
+            format!("the guard has not registered in time, and shows: {}", property(&unit, "StatusText")?)
+        }
+    })
 }
 
 /// Stops an installed guard, and starts it again if etcd may still have its record.
