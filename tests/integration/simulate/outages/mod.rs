@@ -102,6 +102,21 @@ fn a_power_cut_fails_over_in_every_layout() {
 }
 
 #[test]
+fn a_moved_database_is_not_shown_as_protected_before_the_rejoin() {
+    let mut it = Installation::new(OneSite, &[]);
+    let is_protected = |it: &Installation| it.daemon().oversight().protection()[0].protected == Some(true);
+    assert!(is_protected(&it));
+    it.order(run_failover());
+    it.within(60, |it| it.commits_in(US));
+    for _ in 0..10 {
+        assert!(!is_protected(&it));
+        it.pass(1);
+    }
+    it.servers[EU] = Standby;
+    it.within(10, is_protected);
+}
+
+#[test]
 fn an_outage_soon_after_a_failback_fails_over_only_to_a_standby() {
     for has_rejoined in [true, false] {
         let mut it = Installation::modelled(TwoDataCentres, true, &[]);

@@ -362,6 +362,9 @@ impl Daemon {
     /// Acts on the rounds and outcomes since the last conclusion.
     fn oversee(&mut self, now: Now) {
         self.oversight.settle_rebuilt(&mut self.positions, &self.storage, now);
+        for cluster in self.writers.take_relocated() {
+            self.oversight.end_protection(&cluster, now);
+        }
         for cluster in self.oversight.take_probed(now) {
             self.oversee_database(&cluster, now);
             self.oversight.update_protection(&self.positions, &cluster, now);

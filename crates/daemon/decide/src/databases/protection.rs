@@ -85,6 +85,14 @@ impl Protection {
         self.tracked.insert(cluster.to_owned(), Tracked { finding, contradicted: None });
     }
 
+    /// Discards what earlier rounds have found in favour of a database, without waiting for [`CHANGES_AFTER`].
+    fn end(&mut self, cluster: &str, now: Now) {
+        if self.tracked.remove(cluster).is_some() {
+            let description = "the writer has moved, and no standby is known to follow it yet".to_owned();
+            self.update(cluster, Finding { reason: Some(Unprotected::NotStreaming), description }, now);
+        }
+    }
+
     fn view(&self, cluster: &str) -> ProtectionView {
         let finding = self.tracked.get(cluster).map(|tracked| &tracked.finding);
         ProtectionView {

@@ -32,6 +32,8 @@ pub(crate) struct Writers {
     known: BTreeMap<String, Writer>,
     /// Promotions since the last conclusion: cluster, and region of its new writer.
     promoted: Vec<(String, String)>,
+    /// Clusters whose writer has changed its region since the last conclusion.
+    relocated: Vec<String>,
     /// Clusters whose servers have not been asked since a promotion, each with the time of that promotion.
     unasked: BTreeMap<String, Mono>,
     /// See `Situation::clusters_of`.

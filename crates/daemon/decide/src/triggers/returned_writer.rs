@@ -248,6 +248,9 @@ impl Triggers {
                 ReturnState::Started
             }
             Err(Refusal::Busy { execution, waits: false, .. }) => ReturnState::Queued(execution),
+            Err(refusal @ Refusal::Busy { .. }) => ReturnState::Blocked(format!(
+                "{refusal}. If it is a failback that began too early, cancel it"
+            )),
             Err(refusal) => ReturnState::Blocked(refusal.to_string()),
         }
     }

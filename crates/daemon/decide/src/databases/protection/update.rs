@@ -12,6 +12,11 @@ impl Oversight {
         self.watched_databases().map(|cluster| self.protection.view(cluster)).collect()
     }
 
+    /// Ends the protection of a database whose writer has moved. Operators wait for the protection before they move back.
+    pub(crate) fn end_protection(&mut self, cluster: &str, now: Now) {
+        self.protection.end(cluster, now);
+    }
+
     /// Judges the newest round of a database.
     pub(crate) fn update_protection(&mut self, positions: &Positions, cluster: &str, now: Now) {
         let Some(database) = self.databases.get(cluster) else { return };

@@ -87,9 +87,14 @@ impl Writers {
         let mut left = known.map(|known| known.left.clone()).unwrap_or_default();
         left.extend(known.map(|known| (known.region.clone(), now.wall)));
         left.remove(region);
+        self.relocated.extend(known.map(|_| cluster.to_owned()));
         let writer = Writer { region: region.to_owned(), left, moved: known.map(|_| now.wall) };
         storage.put_local(StateKey::Writer(cluster), &writer);
         self.known.insert(cluster.to_owned(), writer);
+    }
+
+    pub(crate) fn take_relocated(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.relocated)
     }
 
     /// Whether a service or a writer has left a region so recently that a trigger may not move it back.
