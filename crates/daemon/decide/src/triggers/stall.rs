@@ -45,24 +45,23 @@ impl Triggers {
                 && trigger.leaves()
                 && situation.setup.config.mode != Mode::Observe;
             let before = watch.outage.clone();
+            let patience = trigger.hold + STALLED_AFTER;
             let mut outage = match &before {
                 None if !is_lost => continue,
-                None => Outage {
-                    due: now.mono + trigger.hold + STALLED_AFTER,
-                    empty_at: None,
-                    stalled: None,
-                    reporter: None,
-                    notified: false,
-                },
+                None => {
+                    // Clients may arrive at an empty region at any time, so it is watched from the start.
+                    let empty_at = situation.has_nothing_to_move(watch).then_some(now.mono);
+                    let due = now.mono + if empty_at.is_some() { CHECK_EVERY } else { patience };
+                    Outage { due, empty_at, stalled: None, reporter: None, notified: false }
+                }
                 Some(outage) if is_lost && now.mono < outage.due => continue,
                 Some(outage) => {
                     // The workflow that comes first reports its own stall.
                     let is_behind = matches!(self.precedent(situation, watch), Some(Precedent::Awaited(_)));
                     let is_empty = is_behind || situation.has_nothing_to_move(watch);
                     let empty_at = is_empty.then_some(now.mono).or(outage.empty_at);
-                    let has_just_filled = !is_empty
-                        && empty_at.is_some_and(|at| now.mono.since(at) < trigger.hold + STALLED_AFTER);
-                    let is_stalled = is_lost && !has_just_filled && !is_behind && situation.is_stalled(watch);
+                    let is_overdue = empty_at.is_none_or(|at| now.mono.since(at) >= patience);
+                    let is_stalled = is_lost && is_overdue && situation.is_stalled(watch);
                     let stalled = is_stalled.then(|| outage.stalled.unwrap_or(now));
                     Outage { due: now.mono + CHECK_EVERY, empty_at, stalled, ..*outage }
                 }
@@ -239,11 +238,10 @@ impl Situation<'_> {
         let is_done =
             |view: &ExecutionView| matches!(view.state, State::Succeeded | State::SucceededWithExceptions);
         // The journal keeps a limited number of ended executions.
-        let has_run = || match self.run_for_outage(workflow, region) {
-            Some(view) => is_done(view),
-            None => self.has_run_for_outage(workflow, region),
-        };
-        !self.has_nothing_to_move(watch) && !has_run()
+        match self.run_for_outage(workflow, region) {
+            Some(view) => !is_done(view),
+            None => !self.has_run_for_outage(workflow, region),
+        }
     }
 
     fn has_nothing_to_move(&self, watch: &Watch) -> bool {
