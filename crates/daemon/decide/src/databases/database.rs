@@ -30,6 +30,8 @@ pub(crate) struct Database {
     views: Vec<NodeView>,
     /// The regions whose servers answer only other sites.
     hidden: BTreeMap<String, Hidden>,
+    /// Since when only other sites have had any reply from a region. A server's crash does not end that.
+    pub(super) cut_off: BTreeMap<String, Mono>,
     /// When an agent's call to this cluster last ended. Earlier rounds may not show its effect.
     last_call: Option<Mono>,
     /// For each server whose fence was to be restored: when the obligation was opened, and the wait for the next one.
@@ -66,7 +68,6 @@ pub(crate) struct Hidden {
     pub(super) seen_by: Vec<String>,
     /// Those of these sites that see a writer there.
     pub(super) writes_for: Vec<String>,
-    pub(super) since: Mono,
     /// The reports of these sites cannot merely be out of date.
     pub(super) has_lasted: bool,
     /// Enough sites for a loss get no answer.
@@ -107,6 +108,7 @@ impl Database {
             probed: Vec::new(),
             views: Vec::new(),
             hidden: BTreeMap::new(),
+            cut_off: BTreeMap::new(),
             last_call: None,
             restored: BTreeMap::new(),
             superseded_since: None,

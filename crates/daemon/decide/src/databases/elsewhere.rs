@@ -36,18 +36,24 @@ impl Oversight {
             *role = probed.role.max(*role);
         }
         let mut hidden = BTreeMap::new();
-        for (region, _) in roles.iter().filter(|(_, role)| !role.answers()) {
+        let cut_off = std::mem::take(&mut database.cut_off);
+        for (region, role) in roles.iter().filter(|(_, role)| !role.answers()) {
             let seen_by = sites.others_seeing(cluster, region, NodeRole::answers);
             let writes_for = sites.others_seeing(cluster, region, |role| role == NodeRole::Writer);
             let has_standby = database.having(NodeRole::Standby).any(|at| database.region_of(at) == region);
-            if seen_by.is_empty() || (has_standby && writes_for.is_empty()) {
+            let is_hidden = !seen_by.is_empty() && (!has_standby || !writes_for.is_empty());
+            let refuses_others =
+                || !sites.others_seeing(cluster, region, |role| role == NodeRole::Refuses).is_empty();
+            let since = cut_off.get(region).copied().unwrap_or(now);
+            if is_hidden || (*role == NodeRole::Silent && refuses_others()) {
+                database.cut_off.insert(region.clone(), since);
+            }
+            if !is_hidden {
                 continue;
             }
-            let since = database.hidden().get(region).map_or(now, |before| before.since);
             let has_lasted = now.since(since) >= report_lifetime(config, database);
             let is_agreed_absent = sites.agree_on_absence(config, cluster, region);
-            hidden
-                .insert(region.clone(), Hidden { seen_by, writes_for, since, has_lasted, is_agreed_absent });
+            hidden.insert(region.clone(), Hidden { seen_by, writes_for, has_lasted, is_agreed_absent });
         }
         match hidden.values().any(|it| it.has_lasted) {
             true => self.partly_hidden.insert(cluster.to_owned()),
@@ -111,14 +117,24 @@ impl Oversight {
         self.missed().any(|(_, missed)| missed == region)
     }
 
-    /// Whether only other sites reach a server that an execution promotes, or one of several writers.
+    /// Whether the other sites could fence the writer of a cluster, while this site would have to ask for approval.
+    pub(crate) fn misses_writer_of(&self, cluster: &str) -> bool {
+        self.partly_hidden.contains(cluster)
+            && self.databases.get(cluster).is_some_and(Database::writes_for_other_sites)
+    }
+
+    /// Whether only other sites reach a server that an execution promotes, a writer that a waiting execution has to
+    /// fence, or one of several writers.
     pub(crate) fn misses_needed_server(&self, engine: &Engine) -> bool {
         self.missed().any(|(database, region)| {
-            let plan = engine.holder(&database.scope.op.cluster).and_then(|holder| engine.plan(holder.id));
+            let holder = engine.holder(&database.scope.op.cluster);
+            let needs_fence = holder.as_ref().is_some_and(|it| !it.runs) && database.writes_for_other_sites();
+            let plan = holder.and_then(|holder| engine.plan(holder.id));
             let writers: Vec<&str> =
                 database.having(NodeRole::Writer).map(|at| database.region_of(at)).collect();
-            plan.is_some_and(|plan| plan.writer_target() == region)
-                || (writers.len() > 1 && writers.contains(&region))
+            plan.is_some_and(|plan| {
+                plan.writer_target() == region || (needs_fence && plan.deactivate == region)
+            }) || (writers.len() > 1 && writers.contains(&region))
         })
     }
 

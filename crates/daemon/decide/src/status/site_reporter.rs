@@ -78,9 +78,12 @@ impl SiteReporter<'_> {
                     && self.situation.agreement().consensus(*region).is_some_and(|it| it.health.serves()))
         };
         let missed: Vec<RegionId> = regions.ids().filter(is_missed).collect();
+        let misses_writer = |cluster| self.oversight.misses_writer_of(setup.config.clusters.name(cluster));
         !missed.is_empty()
             && (self.oversight.misses_needed_server(engine)
-                || self.triggers.targets(self.situation).any(|it| missed.contains(&it)))
+                || self.triggers.targets(self.situation).any(|(workflow, target)| {
+                    missed.contains(&target) || workflow.clusters().into_iter().any(misses_writer)
+                }))
     }
 
     /// Whether this site cannot reach or measure a region. An election does not count: every site waits for

@@ -38,8 +38,11 @@ impl Triggers {
         names.map(|(workflow, region)| trigger_name(workflow, region))
     }
 
-    /// The regions that the waiting triggers would move something to.
-    pub(crate) fn targets(&self, situation: Situation<'_>) -> impl Iterator<Item = RegionId> {
+    /// The workflows that the waiting triggers would move something with, each with its target.
+    pub(crate) fn targets<'a>(
+        &self,
+        situation: Situation<'a>,
+    ) -> impl Iterator<Item = (&'a Workflow, RegionId)> {
         let setup = situation.setup;
         self.unstarted(setup, situation.engine).filter_map(move |watch| {
             let workflow = &setup.workflows[watch.workflow];
@@ -47,7 +50,7 @@ impl Triggers {
             situation
                 .still_in(workflow, ends.deactivate)
                 .is_none_or(|it| !it.is_empty())
-                .then_some(ends.activate)
+                .then_some((workflow, ends.activate))
         })
     }
 

@@ -35,7 +35,7 @@ const COMMANDS_MAX: usize = 2;
 const DISTORTION_SHOWS_WITHIN: u64 = 15;
 const PRESCALE: u64 = 40;
 /// Seeds that have found defects.
-const FOUND: &[u64] = &[15, 16, 211, 1002, 2026, 23543, 23550];
+const FOUND: &[u64] = &[15, 16, 211, 1002, 2026, 23543, 23550, 30041, 30343];
 
 struct History {
     it: Installation<Modelled>,
@@ -271,6 +271,7 @@ fn outages_that_the_leader_sees_differently_or_that_end_in_time() {
         (true, Some(Unmeasured(NYC)), crash, None),
         (true, Some(CutFromHost(NYC, Host::Web(US))), crash, None),
         (true, Some(CutFromRegion(NYC, US)), power_cut, None),
+        (true, Some(CutFromHost(NYC, Host::Database(EU))), Some(Outage::Application), None),
         (false, None, power_cut, None),
         (false, Some(Unmeasured(NYC)), Some(Outage::Writer(Fault::Stuck)), None),
         (false, None, Some(Outage::Application), Some(25)),
