@@ -20,6 +20,9 @@ use crate::situation::nodes::Nodes;
 use crate::storage::Storage;
 use crate::workflows::schedule::SCHEDULE;
 
+/// Takes the place of the stage in the subject of a paused execution.
+const WHOLE: &str = "whole";
+
 impl Notices {
     /// Queues notifications of ended executions. The channels are notified if an execution failed, moved something
     /// after a flip, moved a writer on a schedule, or had a question that was sent.
@@ -282,7 +285,7 @@ fn incidents(subject: &str, settled: bool, sent: Option<&SentNotice>) -> (Option
 ///
 /// A question with a larger amount is a new one, because the earlier approval does not cover it.
 fn subject(decision: &Decision) -> String {
-    let stage = decision.stage.as_deref().unwrap_or("whole");
+    let stage = decision.stage.as_deref().unwrap_or(WHOLE);
     let hazards = decision.hazards.iter().map(|hazard| serde_json::json!(hazard).to_string());
     let identity = match hazards.collect::<BTreeSet<_>>() {
         hazards if hazards.is_empty() => numberless(&decision.what),
@@ -294,8 +297,9 @@ fn subject(decision: &Decision) -> String {
     format!("{stage}{QUESTION}{:08x}", stable_hash(identity.as_bytes()) >> 32)
 }
 
+/// Excludes [`WHOLE`]: a stage may have that name too, and two open questions would then replace each other without end.
 fn stage_of_question(subject: &str) -> Option<&str> {
-    subject.rsplit_once(QUESTION).map(|(stage, _)| stage)
+    subject.rsplit_once(QUESTION).map(|(stage, _)| stage).filter(|stage| *stage != WHOLE)
 }
 
 /// The text with every word that contains a digit replaced by `#`.
