@@ -297,8 +297,11 @@ impl Triggers {
         let mut plan = planner.informed(plan.map_err(|why| Refusal::Unfit(why.to_string()))?);
         let objections = planner.situation.against_start(&plan, Initiator::Order, now);
         let is_busy = objections.first().is_some_and(|first| first.kind == Obstacle::Busy);
-        // The engine refuses a busy workflow itself, and names the execution that is in the way.
-        if let Some(first) = objections.into_iter().next().filter(|_| !is_busy) {
+        // The engine refuses a busy workflow itself, and may cancel the execution that is in the way. That is harmful
+        // unless this one would start in its place.
+        let would_start =
+            matches!(decision, MoveDecision::Move | MoveDecision::Ask(FailoverQuestion::Confirm { .. }));
+        if let Some(first) = objections.into_iter().next().filter(|_| !(is_busy && would_start)) {
             return Err(Refusal::Unfit(first.why));
         }
         let known = region.known().expect("a region that has flipped has a known health");
@@ -312,7 +315,6 @@ impl Triggers {
                 let hold = if doubt == LossDoubt::UnprovenCheck { trigger.hold } else { Duration::ZERO };
                 plan.add_confirmation(question.to_string(), hold);
             }
-            _ if is_busy => {}
             MoveDecision::Ask(why) => return Err(Refusal::Unfit(why.to_string())),
             MoveDecision::Wait(why) => return Err(Refusal::Unfit(why.to_string())),
             MoveDecision::Stay(why) => return Err(Refusal::Unfit(why.to_string())),
