@@ -92,17 +92,27 @@ impl Sites {
         let spare = spare_sites(config, region).filter(|_| self.cut_off().is_none())?;
         let outside = config.sites.iter().filter(|site| config.site_regions.get(*site) != Some(&region));
         let is_absent = |site: &&String| match self.peers.reports.get(*site) {
-            Some(report) => report.blind.is_some(),
+            Some(report) => report.blind.is_some() || self.reaches_only(config, report, region),
             None => **site != self.name,
         };
         let absent: Vec<&String> = outside.filter(is_absent).collect();
         (absent.len() > spare).then(|| {
             let (name, needed) = (config.regions.name(region), config.evidence);
             format!(
-                "the loss of {name} would start nothing: {needed} sites outside it must agree, and too few are left (disconnected or blind: {})",
+                "the loss of {name} would start nothing: {needed} sites outside it must agree, and too few are left (disconnected, blind, or cut off from the other regions: {})",
                 listed(&absent)
             )
         })
+    }
+
+    /// Whether a site is cut off from all regions but this one. Without anchors, it could not tell the loss of this
+    /// region from that of its own uplink, and would abstain.
+    fn reaches_only(&self, config: &Config, report: &SiteReport, region: RegionId) -> bool {
+        let others = || config.regions.ids().filter(|other| *other != region);
+        config.self_check.is_none()
+            && others().all(|other| report.hears_nothing_from(config.regions.name(other)))
+            // The outage of all possible targets has a finding of its own.
+            && others().any(|other| self.consensus(config, None, other).is_some_and(|it| it.health.serves()))
     }
 
     /// How a site's clock differs from this site's; `None` if it does not.

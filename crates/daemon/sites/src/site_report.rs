@@ -108,6 +108,13 @@ pub struct SiteReport {
 }
 
 impl SiteReport {
+    /// Whether the region is unreachable for this site, and neither its application nor a database replies.
+    pub(super) fn hears_nothing_from(&self, region: &str) -> bool {
+        let mut roles = self.databases.values().filter_map(|roles| roles.get(region));
+        self.regions.get(region).is_some_and(|it| it.health == Health::Unreachable && !it.why.replies)
+            && roles.all(|role| *role == NodeRole::Silent)
+    }
+
     /// The regions that have failed in this report, and had not in an earlier one.
     pub(super) fn lost_since(&self, earlier: &Self) -> Vec<String> {
         let has_failed =

@@ -110,6 +110,14 @@ fn every_site_that_may_lead_counts_and_so_do_the_votes() {
     it.pass(20);
     it.predicts(["recovers", "fails"], "fra1");
 
+    it.distortions.cut = [(LON, Host::Web(US))].into();
+    it.pass(20);
+    it.predicts(["recovers"; 2], "");
+    // This site could not tell the loss of its last region from that of its uplink.
+    it.distortions.cut.insert((LON, Host::Database(US)));
+    it.pass(20);
+    it.predicts(["fails"; 2], "lon1");
+
     it.distortions.cut.clear();
     it.sites[LON].kill(true);
     it.pass(20);
