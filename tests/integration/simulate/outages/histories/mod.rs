@@ -9,6 +9,7 @@
 //! - No site advises moving a writer that has just taken over and works.
 //! - No writer is moved unasked if it has worked throughout, or has been working again for a while.
 //! - Unless `unreachable_writer` or an operator accepts that, two servers are never open at once.
+//! - If two servers are open after the repair, a page has a command that closes one.
 //!
 //! `make simulate-outages SEED=17 SEEDS=1` plays one seed. A failure prints the story of its episode.
 
@@ -35,7 +36,7 @@ const COMMANDS_MAX: usize = 2;
 const DISTORTION_SHOWS_WITHIN: u64 = 15;
 const PRESCALE: u64 = 40;
 /// Seeds that have found defects.
-const FOUND: &[u64] = &[15, 16, 211, 1002, 2026, 23543, 23550, 30041, 30343];
+const FOUND: &[u64] = &[15, 16, 211, 1002, 2026, 23543, 23550, 30041, 30343, 32105, 32180, 32456];
 
 struct History {
     it: Installation<Modelled>,
@@ -146,6 +147,7 @@ impl History {
         self.it.note("REPAIR");
         episode.repair(&mut self.it);
         self.pass(30, episode)?;
+        self.end_split_brain(episode)?;
         self.until(episode, |_, _, _| {}, Installation::serves)?;
         if self.it.clients() != episode.home {
             self.it.database.rebuild(episode.home);
@@ -153,6 +155,23 @@ impl History {
         self.pass(40, episode)?;
         if self.it.answers().any(|answer| answer != Some(self.it.clients())) {
             return Err("the sites give different answers after the repair".to_owned());
+        }
+        Ok(())
+    }
+
+    fn has_two_writers(&self) -> bool {
+        self.it.database.is_open(EU) && self.it.database.is_open(US)
+    }
+
+    /// The operator answers these pages although the clients are served.
+    fn end_split_brain(&mut self, episode: &Episode) -> Result<(), String> {
+        while self.has_two_writers() {
+            if self.commands == COMMANDS_MAX {
+                return Err("the commands leave two writers".to_owned());
+            }
+            on_call::follow_pages(&mut self.it, self.pages_read)?;
+            self.commands += 1;
+            self.pass(30, episode)?;
         }
         Ok(())
     }
@@ -223,11 +242,7 @@ impl History {
             }
             let is_accepted =
                 self.accepts_two_writers && episode.outage != Some(Outage::Writer(Fault::Stuck));
-            if self.commands == 0
-                && !is_accepted
-                && self.it.database.is_open(EU)
-                && self.it.database.is_open(US)
-            {
+            if self.commands == 0 && !is_accepted && self.has_two_writers() {
                 return Err("two writers".to_owned());
             }
         }
