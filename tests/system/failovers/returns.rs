@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::common::replicated::{Replicated, Setup, has_succeeded, is_fenced, obligations, postgres};
+use crate::common::replicated::{Replicated, Setup, has_succeeded, insert, is_fenced, obligations, postgres};
 use crate::common::{PATIENCE, until};
 
 const PROTECTED: &str = "pointsman_database_protected{cluster=\"db\"}";
@@ -74,5 +74,25 @@ fn a_returned_writer_starts_a_workflow_once_and_protects_the_database_when_it_fo
     until("the execution to succeed", PATIENCE, || has_succeeded(&world.execution()));
     assert_eq!((&world.execution()["id"], world.daemon.executions().len()), (&rejoin["id"], 2));
     assert_eq!(std::fs::read_to_string(world.daemon.directory().join("rejoined")).unwrap(), "fra ams\n");
+    assert_eq!(world.answer(), "ams");
+}
+
+#[test]
+fn cancelling_an_early_failback_lets_the_rejoin_start() {
+    let [fra, ams] = postgres(&[]);
+    let world = Replicated::postgres(&[&fra, &ams], Setup::default());
+    let moved = world.move_to_ams();
+    world.until_seen_as_writer(&ams);
+    world.order(&["workflow", "run", "failover", "--from", "ams", "--to", "fra"]);
+    let failback = world.settled_after(&moved);
+    // The trigger is added only now, so that the failback is certain to come first.
+    add_rejoin(&world);
+    until("the advice", PATIENCE, || world.cli(&["workflow", "list"]).out.contains("too early, cancel it"));
+    insert(&ams, 1).unwrap();
+
+    world.order(&["workflow", "cancel"]);
+    assert_eq!(world.settled_after(&failback)["workflow"], "rejoin");
+    insert(&ams, 1).unwrap();
+    assert!(is_fenced(&fra));
     assert_eq!(world.answer(), "ams");
 }

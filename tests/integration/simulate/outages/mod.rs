@@ -538,3 +538,15 @@ fn a_question_that_returns_after_another_one_is_sent_again() {
     it.answer(OrderVerb::Approve);
     it.within(30, |it| it.commits_in(US));
 }
+
+#[test]
+fn a_pause_and_the_question_of_a_stage_named_whole_are_each_sent_once() {
+    let mut it = Installation::new(OneSite, &[]);
+    it.edit("  promote:", "  whole: {agent: approval, spec: {question: Really?}}\n  promote:");
+    it.order(run_failover());
+    it.is_asked_by("whole");
+    let of = pointsman_workflow::Subject::Execution(it.executions().pop().unwrap().id);
+    it.order(OrderKind::Steer { of, verb: OrderVerb::Pause, question: None, even_if: EvenIf::default() });
+    it.pass(30);
+    assert_eq!(["Really?", "paused ("].map(|words| it.times_paged(words)), [1, 1], "{:#?}", it.pages);
+}
