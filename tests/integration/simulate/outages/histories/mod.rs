@@ -165,6 +165,7 @@ impl History {
 
     /// The operator answers these pages although the clients are served.
     fn end_split_brain(&mut self, episode: &Episode) -> Result<(), String> {
+        let earlier = self.commands;
         while self.has_two_writers() {
             if self.commands == COMMANDS_MAX {
                 return Err("the commands leave two writers".to_owned());
@@ -173,6 +174,8 @@ impl History {
             self.commands += 1;
             self.pass(30, episode)?;
         }
+        // These commands excuse no later move.
+        self.commands = earlier;
         Ok(())
     }
 
