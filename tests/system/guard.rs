@@ -5,6 +5,7 @@
 mod installed;
 mod partition;
 mod returned;
+mod standby;
 
 use std::path::Path;
 use std::sync::Arc;

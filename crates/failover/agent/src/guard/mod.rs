@@ -8,7 +8,8 @@
 //!
 //! This proves that an unreachable writer has stopped: either its guard stopped it because the lease could not be
 //! renewed, or systemd stopped it because the guard died or hung. Both happen before the lease expires. While `barred`
-//! exists, the server starts only as a standby, which needs no lease.
+//! exists, the server starts only as a standby, which needs no lease. Its guard keeps `…/present/NAME` instead, so that
+//! readiness can tell whether the guard would take a lease when the bar is lifted.
 //!
 //! A guard *vouches* for its server while etcd may have its record, and stops it only then. It withdraws the record before
 //! a clean exit, and while the server runs where systemd would not stop it (`placement`). Promotions then ask.
@@ -32,7 +33,7 @@ mod server;
 mod supervisor;
 mod trust;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use pointsman_io::etcd::messages::{Found, Operation, Put, Range, Transaction};
@@ -55,6 +56,9 @@ struct Record {
     /// It can be stopped without stopping the server.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     can_withdraw: bool,
+    /// It keeps a key below [`PRESENT`] while its region is barred. Guards of earlier releases do not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    shows_presence: bool,
 }
 
 /// What is stored about the guards of a cluster in a region.
@@ -64,6 +68,8 @@ struct Stored {
     guards: BTreeMap<String, Record>,
     /// The guards whose lease has not ended, each with the number of the lease.
     leases: BTreeMap<String, String>,
+    /// The guards that have reached etcd recently while the region was barred.
+    present: BTreeSet<String>,
     /// The guards that do not vouch for their server, each with the reason.
     unverified: BTreeMap<String, String>,
     /// Set if no server there may be the writer.
@@ -106,6 +112,8 @@ impl Stored {
                 stored.guards.extend(serde_json::from_str(text).ok().map(|record| (name.to_owned(), record)));
             } else if let Some(name) = key.strip_prefix(LEASES) {
                 stored.leases.insert(name.to_owned(), text.to_owned());
+            } else if let Some(name) = key.strip_prefix(PRESENT) {
+                stored.present.insert(name.to_owned());
             } else if let Some(name) = key.strip_prefix(UNVERIFIED) {
                 stored.unverified.insert(name.to_owned(), text.to_owned());
             } else if key == BARRED {
@@ -117,10 +125,16 @@ impl Stored {
         stored
     }
 
-    /// Whether guards are installed, and none has the lease that it should have. A standby that may not become the writer
-    /// needs none.
+    /// Whether guards are installed, and none has the lease that it should have. The guard of a standby that may not become
+    /// the writer only has to be present.
     fn lacks_lease(&self, writes: bool) -> bool {
-        !self.guards.is_empty() && self.leases.is_empty() && (writes || self.barred.is_none())
+        if self.guards.is_empty() || !self.leases.is_empty() {
+            return false;
+        }
+        if writes || self.barred.is_none() {
+            return true;
+        }
+        self.present.is_empty() && self.guards.values().all(|guard| guard.shows_presence)
     }
 
     /// The longest lease.
@@ -130,6 +144,7 @@ impl Stored {
 }
 
 const UNVERIFIED: &str = "unverified/";
+const PRESENT: &str = "present/";
 const BARRED: &str = "barred";
 const ALLOWED: &str = "allowed";
 
@@ -162,20 +177,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_standby_that_may_not_be_the_writer_needs_no_lease() {
+    fn the_guard_of_a_barred_standby_only_has_to_be_present() {
         let name = || "server".to_owned();
-        let installed = Stored {
-            guards: [(name(), Record { lease: 20, can_withdraw: true })].into(),
-            ..Stored::default()
-        };
+        let record = Record { lease: 20, can_withdraw: true, shows_presence: true };
+        let installed = Stored { guards: [(name(), record)].into(), ..Stored::default() };
         let held = Stored { leases: [(name(), "7".to_owned())].into(), ..installed.clone() };
         let barred = Stored { barred: Some(Bar::read("move-7/promote", 9)), ..installed.clone() };
+        let present = Stored { present: [name()].into(), ..barred.clone() };
+        let of_earlier_release = Record { shows_presence: false, ..record };
+        let earlier = Stored { guards: [(name(), of_earlier_release)].into(), ..barred.clone() };
         // What is stored → whether a writer, and a standby, lacks its lease.
         let table = [
             (&Stored::default(), [false, false]),
             (&installed, [true, true]),
             (&held, [false, false]),
-            (&barred, [true, false]),
+            (&barred, [true, true]),
+            (&present, [true, false]),
+            (&earlier, [true, false]),
         ];
         for (stored, lacks) in table {
             assert_eq!([true, false].map(|writes| stored.lacks_lease(writes)), lacks, "{stored:?}");

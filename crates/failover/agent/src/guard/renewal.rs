@@ -15,7 +15,7 @@ use super::rules::{Held, Stance, overdue_after, stance};
 use super::server::Observation;
 use super::supervisor::Supervisor;
 use super::trust::{Permission, Reading, Trust};
-use super::{BARRED, Record, Stored, UNVERIFIED, all, delete, key, now, put, reading};
+use super::{BARRED, PRESENT, Record, Stored, UNVERIFIED, all, delete, key, now, put, reading};
 
 /// How long the first renewal waits until the server's process has been found.
 const PLACEMENT_WAIT: Duration = Duration::from_secs(1);
@@ -40,6 +40,15 @@ struct Read {
     permitted: bool,
 }
 
+/// The IDs of the guard's leases in etcd.
+#[derive(Default)]
+struct Leases {
+    /// The lease that lets a writer run.
+    writer: Option<i64>,
+    /// The lease that only shows that the guard of a barred server still reaches etcd. No promotion waits for it.
+    presence: Option<i64>,
+}
+
 /// The situation in which a lease is renewed.
 #[derive(Clone, Copy)]
 struct Renewal<'a> {
@@ -56,12 +65,12 @@ impl Renewals<'_> {
         // Otherwise the first renewal could register a server that runs outside its unit.
         let _ = tokio::time::timeout(PLACEMENT_WAIT, self.placement.changed()).await;
 
-        let mut lease = None;
+        let mut leases = Leases::default();
         let mut trust = Trust::new(self.guard.store.lease);
         let mut changes = self.held.subscribe();
         while let Some(read) = self.read(&mut trust).await {
             let is_leaving = self.held.borrow().is_leaving;
-            let renewed = tokio::time::timeout(ASK_MAX, self.renew(&mut lease, &mut trust, &read)).await;
+            let renewed = tokio::time::timeout(ASK_MAX, self.renew(&mut leases, &mut trust, &read)).await;
             let renewed = renewed.unwrap_or_else(|_| Err("etcd does not answer in time".to_owned()));
 
             if is_leaving && self.may_leave() {
@@ -151,12 +160,7 @@ impl Renewals<'_> {
             || self.supervisor.is_armed().is_none()
     }
 
-    async fn renew(
-        &self,
-        lease: &mut Option<i64>,
-        trust: &mut Trust,
-        read: &Read,
-    ) -> Result<Permission, String> {
+    async fn renew(&self, leases: &mut Leases, trust: &mut Trust, read: &Read) -> Result<Permission, String> {
         let held = self.held.borrow().clone();
         let writes = self.seen.borrow().role.writes(held.latest);
         let permission = trust.judge(&read.reading, read.permitted, now());
@@ -164,7 +168,7 @@ impl Renewals<'_> {
 
         let placement = self.placement.borrow().clone();
         if let Stance::Withdraw(why) = stance(&held, &placement, &permission, writes) {
-            return Ok(self.withdraw(renewal, lease, why).await?.unwrap_or(permission));
+            return Ok(self.withdraw(renewal, &mut leases.writer, why).await?.unwrap_or(permission));
         }
         if !held.vouches && placement != Placement::Stopped {
             if permission == Permission::Granted {
@@ -177,7 +181,30 @@ impl Renewals<'_> {
             self.supervisor.report(true, MAY_RUN);
         }
         self.set_vouching(true)?;
-        self.vouch(renewal, lease, permission).await
+        let permission = self.vouch(renewal, &mut leases.writer, permission).await?;
+
+        // A running writer that has just been barred must be killed first: whatever it still commits is lost.
+        let must_kill = writes && read.permitted;
+        if matches!(permission, Permission::Barred(_)) && !must_kill {
+            self.show_presence(&read.stored, &mut leases.presence).await?;
+        }
+        Ok(permission)
+    }
+
+    async fn show_presence(&self, stored: &Stored, lease: &mut Option<i64>) -> Result<(), String> {
+        let GuardSettings { name, lease: length, .. } = self.guard;
+        if let Some(id) = *lease
+            && stored.present.contains(name)
+            && self.keep_alive(id).await?
+        {
+            return Ok(());
+        }
+
+        let client = self.etcd.current()?;
+        let id = client.grant(*length).await?;
+        client.transact(all([put(self.key(PRESENT, name), String::new(), id)])).await?;
+        *lease = Some(id);
+        Ok(())
     }
 
     fn set_vouching(&self, vouches: bool) -> Result<(), String> {
@@ -232,7 +259,11 @@ impl Renewals<'_> {
         let GuardSettings { name, lease: length, .. } = self.guard;
         let own = self.key(LEASES, name);
         let is_own = |id: i64| stored.leases.get(name).is_some_and(|lease| *lease == id.to_string());
-        let record = Record { lease: length.as_secs(), can_withdraw: self.supervisor.is_armed().is_some() };
+        let record = Record {
+            lease: length.as_secs(),
+            can_withdraw: self.supervisor.is_armed().is_some(),
+            shows_presence: true,
+        };
         let is_recorded = stored.guards.get(name) == Some(&record);
         let registration = [
             put(self.key(RECORDS, name), serde_json::json!(record).to_string(), 0),
