@@ -35,6 +35,8 @@ struct State {
     troubles: BTreeMap<String, Trouble>,
     /// How long the server takes for each recipient.
     delay: Duration,
+    /// How many recipients a transaction may have, and the reply to further ones.
+    limit: Option<(usize, &'static str)>,
     /// The name of the recipient of each copy.
     copies: Vec<String>,
     /// The name in each RCPT command.
@@ -129,6 +131,13 @@ async fn converse(stream: TcpStream, state: &Mutex<State>) -> std::io::Result<()
                 state.lock().unwrap().tries.push(name.clone());
                 let delay = state.lock().unwrap().delay;
                 tokio::time::sleep(delay).await;
+                let limit = state.lock().unwrap().limit;
+                if let Some((most, reply)) = limit
+                    && accepted.as_ref().unwrap().len() == most
+                {
+                    writer.write_all(format!("{reply}\r\n").as_bytes()).await?;
+                    continue;
+                }
                 match trouble(&name) {
                     Some(Trouble::Refused) => "550 no such user",
                     Some(Trouble::Deferred) => "452 the mailbox is full",
@@ -169,6 +178,18 @@ async fn all_recipients_share_one_connection() {
     let server = MailServer::start(&[]).await;
     assert!(is_applied(&server.ask(&["ann", "bob", "ann", "eve"], 1).await));
     assert_eq!((server.copies(&TEAM), server.server.connections()), (vec![1, 1, 1], 1));
+}
+
+#[tokio::test]
+async fn recipients_beyond_the_servers_limit_get_the_mail_in_the_same_attempt() {
+    for reply in ["452 too many recipients", "552 too many recipients"] {
+        let server = MailServer::start(&[]).await;
+        server.state().limit = Some((2, reply));
+        let names = ["a", "b", "c", "d", "e"];
+
+        assert!(is_applied(&server.ask(&names, 1).await));
+        assert_eq!(server.copies(&names), [1; 5], "{reply}");
+    }
 }
 
 #[tokio::test]

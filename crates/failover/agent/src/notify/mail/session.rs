@@ -16,6 +16,8 @@ use super::recipients::{Recipients, Verdict};
 
 /// The reply with which a server closes the connection.
 const CLOSING: u16 = 421;
+/// The replies to RCPT with which servers say that a transaction has too many recipients (RFC 5321, 4.5.3.1.10).
+const TOO_MANY_RECIPIENTS: [u16; 2] = [452, 552];
 /// How long the reply to QUIT may take. It changes nothing.
 const QUIT_TIME_MAX: Duration = Duration::from_secs(1);
 
@@ -41,8 +43,11 @@ async fn reply<T>(
     deadline: Deadline,
     exchange: impl Future<Output = Result<T, smtp::Error>>,
 ) -> Result<T, Failure> {
-    let replied =
-        deadline.bound(exchange).await.map_err(|Late| Failure::Broken("no answer in time".to_owned()))?;
+    classify(deadline.bound(exchange).await)
+}
+
+fn classify<T>(replied: Result<Result<T, smtp::Error>, Late>) -> Result<T, Failure> {
+    let replied = replied.map_err(|Late| Failure::Broken("no answer in time".to_owned()))?;
     replied.map_err(|error| {
         let why = error.to_string();
         if error.is_permanent() {
@@ -88,7 +93,11 @@ impl Session {
 
         while let Some(addresses) = transactions.pop_front() {
             self.begin(from, text).await?;
-            let accepted = self.add_recipients(addresses, last_recipient_by, recipients).await?;
+            let mut addresses = VecDeque::from(addresses);
+            let accepted = self.add_recipients(&mut addresses, last_recipient_by, recipients).await?;
+            if !addresses.is_empty() {
+                transactions.push_front(addresses.into());
+            }
 
             let sent = if accepted.is_empty() { Ok(()) } else { self.transfer(text).await };
             match sent {
@@ -135,21 +144,32 @@ impl Session {
         reply(self.deadline, self.server.command(Mail::new(from.cloned(), parameters))).await.map(drop)
     }
 
-    /// Returns the recipients that the server has accepted so far. Those for which no time is left keep waiting.
+    /// Returns the recipients that the server has accepted so far. Those for which there is no time, or no room in this
+    /// transaction, remain in `addresses`.
     async fn add_recipients(
         &mut self,
-        addresses: Vec<Address>,
+        addresses: &mut VecDeque<Address>,
         until: Deadline,
         recipients: &mut Recipients,
     ) -> Result<Vec<Address>, Failure> {
         let mut accepted = Vec::new();
-        for to in addresses {
+        while let Some(to) = addresses.pop_front() {
             if !to.to_string().is_ascii() && !self.supports(Extension::SmtpUtfEight) {
                 recipients.note(&to, Verdict::Refused("the server does not support SMTPUTF8".to_owned()));
                 continue;
             }
 
-            match reply(self.deadline, self.server.command(Rcpt::new(to.clone(), Vec::new()))).await {
+            let replied = self.deadline.bound(self.server.command(Rcpt::new(to.clone(), Vec::new()))).await;
+            // The same replies can mean a full mailbox. The next transaction, which begins with this recipient, shows that.
+            if let Ok(Err(error)) = &replied
+                && error.status().is_some_and(|code| TOO_MANY_RECIPIENTS.contains(&code.into()))
+                && !accepted.is_empty()
+            {
+                addresses.push_front(to);
+                break;
+            }
+
+            match classify(replied) {
                 Ok(_) => accepted.push(to),
                 Err(Failure::Permanent(why)) => recipients.note(&to, Verdict::Refused(why)),
                 Err(Failure::Temporary(why)) => recipients.note(&to, Verdict::Deferred(why)),
