@@ -11,7 +11,7 @@ use std::time::Duration;
 use pointsman_base::Timestamp;
 use pointsman_decide::view::Status;
 use pointsman_workflow::{ExecutionView, State};
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use super::program::print_log;
@@ -190,6 +190,20 @@ impl Daemon {
     /// Kills the daemon, like `kill -9`.
     pub fn kill(&mut self) {
         self.program.take().unwrap().kill();
+    }
+
+    /// Kills the processes that upgrades have started. They are not children of the test.
+    fn kill_successors(&self) {
+        let arguments = format!("serve\0--log\0json\0--config\0{}\0", self.config().display());
+        let first = self.program.as_ref().map(Program::pid);
+
+        for entry in std::fs::read_dir("/proc").unwrap().flatten() {
+            let Ok(pid) = entry.file_name().to_string_lossy().parse::<i32>() else { continue };
+            let command_line = std::fs::read_to_string(entry.path().join("cmdline")).unwrap_or_default();
+            if command_line.contains(&arguments) && first != Some(pid.unsigned_abs()) {
+                let _ = kill_process(Pid::from_raw(pid).unwrap(), Signal::KILL);
+            }
+        }
     }
 
     /// Stops the daemon as `systemctl stop` does; it must exit with success.
@@ -426,6 +440,7 @@ impl Drop for Daemon {
         if std::thread::panicking() && self.program.is_none() {
             print_log(&self.log_file());
         }
+        self.kill_successors();
     }
 }
 

@@ -114,6 +114,14 @@ impl Drop for Scratch {
     }
 }
 
+/// Checks the output of a test program that was started to run one test. It also succeeds if no test has that name.
+#[track_caller]
+pub fn assert_one_test_passed(output: &std::process::Output) {
+    let printed = String::from_utf8_lossy(&output.stdout);
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && printed.contains("ok. 1 passed;"), "{printed}{errors}");
+}
+
 /// Copies a directory with its owners and permissions.
 pub fn copy_directory(from: &Path, to: &Path) {
     let output = std::process::Command::new("cp").arg("-a").arg(from).arg(to).output().unwrap();

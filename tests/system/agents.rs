@@ -764,8 +764,7 @@ async fn no_proxy_is_taken_from_the_environment() {
         for name in ["http_proxy", "HTTP_PROXY", "https_proxy", "all_proxy", "ALL_PROXY"] {
             again.env(name, "http://127.0.0.1:1");
         }
-        let output = again.kill_on_drop(true).output().await.unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+        crate::common::assert_one_test_passed(&again.kill_on_drop(true).output().await.unwrap());
         return;
     };
     is_applied(&apply(Op::Http(http(&url))).await, "200");

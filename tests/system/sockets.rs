@@ -193,11 +193,8 @@ fn answers_come_from_the_address_that_was_asked_of_several() {
         );
         let output = Command::new("unshare").args(["-rn", "sh", "-c", &script]).env(INSIDE, "1").output();
         match output {
-            Ok(output) if output.status.success() => {}
-            Ok(output) if !String::from_utf8_lossy(&output.stdout).contains("running 1 test") => {
-                lacks("network namespaces (unshare -rn, ip)");
-            }
-            Ok(output) => panic!("{}", String::from_utf8_lossy(&output.stdout)),
+            Ok(output) if output.stdout.is_empty() => lacks("network namespaces (unshare -rn, ip)"),
+            Ok(output) => crate::common::assert_one_test_passed(&output),
             Err(_) => lacks("unshare(1)"),
         }
         return;

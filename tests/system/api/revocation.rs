@@ -1,5 +1,7 @@
 //! Revoking credentials and persons.
 
+use std::net::TcpStream;
+
 use pointsman_workflow::State;
 use serde_json::{Value, json};
 
@@ -46,6 +48,11 @@ fn a_revocation_needs_no_valid_files_and_survives_restarts_and_renaming() {
     }
     site.daemon.order(&["dial", "shop", "us=1", "--owner", "alice"]);
     assert_eq!(site.daemon.cli_json::<Value>(&["api", "revoked"])[0]["target"], json!({"person": "Alice"}));
+
+    // The upgraded daemon must end with the test.
+    let address = site.api.clone();
+    drop(site);
+    until("the API's port to close", PATIENCE, || TcpStream::connect(&address).is_err());
 }
 
 #[test]
