@@ -100,6 +100,8 @@ pub struct Site {
     seed: u64,
     writing: Option<Write>,
     turns: BTreeMap<Target, Mono>,
+    /// The daemon's only timer. Each decision replaces it.
+    wake: Option<Mono>,
     heard: VecDeque<SharedEvent>,
     served: u64,
     pub keys: Keys,
@@ -131,6 +133,7 @@ impl Site {
             seed,
             writing: None,
             turns: BTreeMap::new(),
+            wake: None,
             heard: VecDeque::new(),
             served: 0,
             keys: Keys::installed(Timestamp::constant(BEGIN, 0)),
@@ -174,6 +177,7 @@ impl Site {
         if let Some(write) = self.writing.take().filter(|_| durable && !self.disk_full) {
             self.store(write);
         }
+        self.wake = None;
         self.heard.clear();
         self.replies.clear();
     }
@@ -266,7 +270,9 @@ impl Site {
                 self.out.wants_memories |= daemon.wants_fences();
                 self.out.plans.push((mono + TICK, News::Tick));
             }
-            News::Wake => {}
+            // The timer was set to another time since.
+            News::Wake if self.wake.is_none_or(|wake| wake > mono) => return,
+            News::Wake => self.wake = None,
             News::Stored if self.disk_hangs => return self.out.plans.push((mono + TICK, News::Stored)),
             News::Stored => {
                 let Some(write) = self.writing.take() else { return };
@@ -373,8 +379,10 @@ impl Site {
         for (order, reply) in aftermath.replies {
             self.out.replies.extend(self.replies.remove(&order).map(|number| (number, reply)));
         }
-        if let Some(wake) = aftermath.wake {
-            self.out.plans.push((wake.max(now.mono + Duration::from_millis(1)), News::Wake));
+        let wake = aftermath.wake.map(|wake| wake.max(now.mono + Duration::from_millis(1)));
+        if wake != self.wake {
+            self.wake = wake;
+            self.out.plans.extend(wake.map(|wake| (wake, News::Wake)));
         }
         for EarlyProbe { target, at, .. } in effects.early_probes {
             let at = at.max(now.mono + Duration::from_millis(1));
