@@ -133,6 +133,15 @@ lint-shell:
 	command -v shellcheck >/dev/null || ./tests/install-tools.sh
 	shellcheck --severity=warning .ci/run tests/*.sh tests/outages/*.sh config/anycast/*.sh config/managed/*.sh
 
+# Checks GitHub's workflows, and with ShellCheck their scripts. Installing actionlint needs micromamba or Go.
+ACTIONLINT_VERSION = 1.7.12
+ACTIONLINT = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/pointsman-tests/actionlint-$(ACTIONLINT_VERSION)
+lint-workflows:
+	test -x $(ACTIONLINT)/bin/actionlint || \
+	    micromamba create -y -q -p $(ACTIONLINT) --override-channels -c conda-forge actionlint=$(ACTIONLINT_VERSION) || \
+	    GOBIN=$(ACTIONLINT)/bin go install github.com/rhysd/actionlint/cmd/actionlint@v$(ACTIONLINT_VERSION)
+	PATH="$(ACTIONLINT)/bin:$$PATH" actionlint .github/workflows/*.yml
+
 doc:
 	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked
 

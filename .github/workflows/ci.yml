@@ -25,16 +25,8 @@ jobs:
       - uses: actions/setup-node@v4
         with:
           node-version: 20
-      - name: Install micromamba, which fetches Helm and cargo-nextest
-        run: |
-          curl -fsSL https://conda.anaconda.org/conda-forge/linux-64/micromamba-2.9.0-0.tar.bz2 |
-            tar -xj -C /usr/local bin/micromamba
-      - name: Install the linters' prerequisites
-        run: |
-          apt-get update -qq
-          apt-get install -y -qq python3-venv
-          rustup component add clippy rustfmt
-          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: ./.github/actions/prepare
+      - run: rustup component add clippy rustfmt
       - run: .ci/run
 
   oldest-rust:
