@@ -204,8 +204,22 @@ package:
 	rm -f debian/debhelper-build-stamp
 	./debian/rules binary
 
-# Builds Debian packages, an image, the Helm chart, a bill of materials and checksums into target/artefacts/ARCH.
-# BINARY names a program that is already built. See docs/development/releasing.md.
+# Fails unless TAG names the version of the sources. The shell expands TAG, because a tag may contain quotes.
+check-tag:
+	deploy/release/check_tag.py -- "$$TAG"
+
+# Installs what `make release` and `make check-release` need, and upgrades the packages that the image has files from.
+# Needs root on Debian 12, and micromamba unless Helm is installed.
+FETCHED_HELM = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/pointsman-tests/conda-helm
+HELM ?= $(or $(shell command -v helm),$(FETCHED_HELM)/bin/helm)
+release-tools:
+	apt-get update -qq
+	DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \
+	    debhelper iproute2 python3 skopeo umoci ca-certificates libc6 libgcc-s1 tzdata
+	command -v $(HELM) || micromamba create -y -q -p $(FETCHED_HELM) --override-channels -c conda-forge kubernetes-helm=4
+
+# Builds an archive of the program, Debian packages, an image, the Helm chart, a bill of materials and checksums into
+# target/artefacts/ARCH. BINARY names a program that is already built. See docs/development/releasing.md.
 ARCH = $(shell dpkg --print-architecture)
 CPU = $(or $(CPU_$(ARCH)),$(error ARCH must be amd64 or arm64))
 CPU_amd64 = x86_64
@@ -217,8 +231,12 @@ release:
 	$(if $(BINARY),,cargo build --profile dist --locked --bin pointsman --target $(RUST_TARGET) \
 	    --config 'target.$(RUST_TARGET).linker="$(CPU)-linux-gnu-gcc"')
 	rm -rf $(TARGET_DIR)/artefacts/$(ARCH)
-	deploy/release/release.py --out $(TARGET_DIR)/artefacts/$(ARCH) \
+	HELM=$(HELM) deploy/release/release.py --out $(TARGET_DIR)/artefacts/$(ARCH) \
 	    --binary $(or $(BINARY),$(TARGET_DIR)/$(RUST_TARGET)/dist/pointsman)
+
+# Verifies the checksums of `make release`, and runs the demo from the archive, the package and the image. Needs root.
+check-release:
+	deploy/release/check_release.py $(TARGET_DIR)/artefacts/$(ARCH)
 
 clean:
 	cargo clean

@@ -2,6 +2,7 @@
 """Builds the artefacts of a release from a program that is already compiled. See docs/development/releasing.md."""
 
 import argparse
+import gzip
 import hashlib
 import os
 import shutil
@@ -11,11 +12,11 @@ import tomllib
 from datetime import UTC, datetime
 from pathlib import Path
 
-from image import image
+from image import Entry, image, tar
 from sbom import sbom
 from system import REPOSITORY, Architecture, ReleaseError, architecture_of, run, system_files
 
-PARTS = ["packages", "image", "chart", "sbom"]
+PARTS = ["archive", "packages", "image", "chart", "sbom"]
 
 
 def emulator(architecture: Architecture) -> list[str]:
@@ -49,6 +50,12 @@ def stripped(binary: Path, architecture: Architecture) -> bytes:
         return copy.read_bytes()
 
 
+def plain_archive(program: bytes, name: str, time: datetime) -> bytes:
+    """The program and its licences in the directory `name`, for users who want neither a package nor an image."""
+    licences = {f"{name}/{file.name}": Entry(file.read_bytes()) for file in REPOSITORY.glob("LICENSE-*")}
+    return gzip.compress(tar({f"{name}/pointsman": Entry(program, 0o755), **licences}, time), compresslevel=6, mtime=0)
+
+
 def build_packages(binary: Path, architecture: Architecture, out: Path) -> None:
     variables = {"PREBUILT": str(binary), "PACKAGES": str(out), "EMULATOR": " ".join(emulator(architecture))}
     if not architecture.is_native:
@@ -77,6 +84,8 @@ def build(binary: Path, out: Path, parts: list[str]) -> None:
         run(os.environ.get("HELM", "helm"), "package", "deploy/helm/pointsman", "--destination", out)
     if "sbom" in parts:
         (out / f"{name}.cdx.json").write_bytes(sbom(system.packages, architecture, time))
+    if "archive" in parts:
+        (out / f"{name}.tar.gz").write_bytes(plain_archive(stripped(binary, architecture), name, time))
     if "image" in parts:
         archive = image(stripped(binary, architecture), system, architecture, version, time)
         (out / f"{name}.oci.tar").write_bytes(archive)

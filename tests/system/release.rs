@@ -118,7 +118,7 @@ fn a_release_has_all_artefacts_and_its_image_is_reproducible() {
     let [first, second] = ["first", "second"].map(|name| scratch.path().join(name));
     run(release(&first).env("HELM", &helm));
     let files = verified(&first);
-    for kind in [".deb", ".oci.tar", ".tgz", ".cdx.json"] {
+    for kind in [".tar.gz", ".deb", ".oci.tar", ".tgz", ".cdx.json"] {
         assert!(files.iter().any(|file| file.ends_with(kind)), "{kind}: {files:?}");
     }
     // The links of the chart's directory have become files.
