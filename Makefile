@@ -32,19 +32,13 @@ LONG = ./tests/run.sh -- --profile=long
 NEWEST = galera|kafka|mariadb|^mysql::|nats|patroni|rabbitmq|redis|search|vault|zookeeper
 POSTGRESQL_18 = /var/cache/pointsman-tests/postgresql-18/bin
 test-long:
-	./tests/install-tools.sh --long
-	./tests/install-tools-long.sh
-	failed=; export PROPTEST_RNG_SEED=$${PROPTEST_RNG_SEED:-$$(od -An -N2 -tu2 /dev/urandom | tr -d ' ')}; \
-	export POINTSMAN_TEST_PROFILE=release CARGO_PROFILE_RELEASE_DEBUG_ASSERTIONS=true; \
-	POINTSMAN_TEST_TIMES=$(TIMES) $(LONG) || failed=1; \
-	$(LONG) --run-ignored=only -E 'not (test(schedule::) | test(soak::) | test(known_failures::) | test(a_logical_subscriber))' || failed=1; \
-	POINTSMAN_TEST_MYSQL=8.4 $(LONG) --run-ignored=only database_mysql:: rejoin_mysql:: mysql_gr::a_ || failed=1; \
-	POINTSMAN_TEST_NEWEST=1 $(LONG) --run-ignored=all -E 'binary(clusters) & test(/$(NEWEST)/) - test(/five|partitioned|truth/)' || failed=1; \
-	if [ -d $(POSTGRESQL_18) ]; then \
-	    PATH=$(POSTGRESQL_18):$$PATH $(LONG) -E 'binary(clusters) | binary(system)' postgres:: database:: rejoin:: restored:: role:: administrator:: subscribers:: || failed=1; \
-	    PATH=$(POSTGRESQL_18):$$PATH $(LONG) --run-ignored=only a_logical_subscriber || failed=1; \
-	else echo "ignored: needs PostgreSQL 18 (install micromamba)"; fi; \
-	test -z "$$failed"
+	TIMES=$(TIMES) ./tests/long.sh $(PART)
+
+# Runs the tests of the areas that the uncommitted change touches. With a clean tree it takes the commits that the
+# upstream or main branch lacks, or else the last commit. `make test-changed SINCE=COMMIT` takes everything since then.
+SINCE =
+test-changed:
+	@./tests/changed/main.py --since='$(SINCE)'
 
 # Looks for inputs that break what reads from networks and files, SECONDS of it for each target.
 # Needs the nightly toolchain and `cargo install cargo-fuzz`; the tests run the same targets, on seeds
@@ -98,7 +92,7 @@ outages:
 
 # Runs three sites for an hour, and checks that their memory, descriptors and stores level off.
 soak:
-	POINTSMAN_TEST_PROFILE=release $(LONG) --run-ignored=only --no-capture soak::
+	POINTSMAN_TEST_PROFILE=release ./tests/run.sh -- --profile=long --run-ignored=only --no-capture soak::
 
 # `--all-targets` omits the suites that plain `cargo test` does not run.
 lint:
@@ -131,7 +125,7 @@ lint-python:
 
 lint-shell:
 	command -v shellcheck >/dev/null || ./tests/install-tools.sh
-	shellcheck --severity=warning .ci/run tests/*.sh tests/outages/*.sh config/anycast/*.sh config/managed/*.sh
+	shellcheck --severity=warning .ci/run .github/*.sh tests/*.sh tests/outages/*.sh config/anycast/*.sh config/managed/*.sh
 
 # Checks GitHub's workflows, and with ShellCheck their scripts. Installing actionlint needs micromamba or Go.
 ACTIONLINT_VERSION = 1.7.12
