@@ -1,6 +1,6 @@
 # Short names for the commands that a developer needs.
 
-.PHONY: fleet demo fuzz simulate simulate-outages simulate-promotions combinations failovers outages soak test test-clean test-long check-oldest-rust lint lint-page lint-python lint-shell doc manual deny bench bench-peers dist install package release clean
+.PHONY: fleet demo fuzz simulate simulate-outages simulate-promotions combinations failovers outages soak test test-changed test-clean test-long check-oldest-rust lint lint-page lint-python lint-shell lint-workflows doc manual deny bench bench-peers dist install package check-tag release-tools release check-release clean
 
 # debian/rules runs in another directory, and must not inherit a relative BINARY from the command line.
 MAKEOVERRIDES =
@@ -25,12 +25,9 @@ test-clean:
 	./tests/clean-root.sh
 
 # `make test` with a new seed and TIMES as many tries of every randomised test. Then the long tests, and the tests of
-# databases with other versions. A failure does not stop later parts.
+# databases with other versions. PART chooses among the parts of tests/long.sh: `make test-long PART="clusters newest"`.
 TIMES ?= 20
-LONG = ./tests/run.sh -- --profile=long
-# The systems of which tests/install-tools-long.sh or Maven fetches a newer version than the usual one.
-NEWEST = galera|kafka|mariadb|^mysql::|nats|patroni|rabbitmq|redis|search|vault|zookeeper
-POSTGRESQL_18 = /var/cache/pointsman-tests/postgresql-18/bin
+PART =
 test-long:
 	TIMES=$(TIMES) ./tests/long.sh $(PART)
 
@@ -112,9 +109,10 @@ lint-page:
 	cd config/beacon && npx --yes @biomejs/biome@2.6.11 ci --error-on-warnings --colors=off --indent-style=space --line-width=120
 	cd crates/daemon/admin/src/page && npx --yes --package typescript@5.9.3 tsc
 
-# Checks the formatting, the lints and the types of the Python scripts, and tests the judge of `make outages`.
+# Checks the formatting, the lints and the types of the Python scripts, and runs their unit tests.
 LINTERS = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/pointsman-tests/linters
-PYTHON_SOURCES = benches/fleet config/kafka-agent.py deploy/release tests/cloudnative-pg tests/outages
+PYTHON_SOURCES = benches/fleet config/kafka-agent.py deploy/release tests/changed tests/cloudnative-pg tests/outages \
+    tests/test_long.py
 lint-python:
 	test -x $(LINTERS)/bin/pip || /usr/bin/python3 -m venv $(LINTERS)
 	$(LINTERS)/bin/pip install -q ruff==0.17.8 mypy==2.5.0 confluent-kafka==2.16.2
@@ -122,6 +120,9 @@ lint-python:
 	$(LINTERS)/bin/ruff check --config deploy/release/ruff.toml --no-cache $(PYTHON_SOURCES)
 	$(LINTERS)/bin/mypy --cache-dir=/dev/null --strict $(PYTHON_SOURCES)
 	/usr/bin/python3 -B -m unittest discover --quiet --start-directory tests/outages
+	/usr/bin/python3 -B -m unittest discover --quiet --start-directory tests/changed
+	/usr/bin/python3 -B -m unittest discover --quiet --start-directory deploy/release
+	/usr/bin/python3 -B -m unittest --quiet tests/test_long.py
 
 lint-shell:
 	command -v shellcheck >/dev/null || ./tests/install-tools.sh
