@@ -8,7 +8,7 @@ use pointsman_workflow::Op;
 
 use super::{PATIENCE, Watcher, store};
 use crate::common::etcd::Etcd;
-use crate::common::until_async;
+use crate::common::{Scratch, until_async};
 use crate::database::Pair;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -29,12 +29,15 @@ async fn readiness_names_the_lost_guard_of_a_barred_standby() {
             .any(|finding| finding.stops && finding.what.contains("the guard in west has no lease"))
     };
 
+    // Without systemd, a guard does not vouch for a running process. So it watches a standby's directory without one.
+    let data = Scratch::new("guarded-standby");
+    std::fs::write(data.path().join("standby.signal"), "").unwrap();
     let settings = GuardSettings {
         store: store.clone(),
         cluster: "petstore-db".to_owned(),
         region: "west".to_owned(),
         name: "server".to_owned(),
-        server: GuardedServer::Postgres(pair.west.data().to_owned()),
+        server: GuardedServer::Postgres(data.path().to_owned()),
         lease: Duration::from_secs(8),
         stops_within: Duration::from_secs(1),
         sites: Vec::new(),
