@@ -24,7 +24,7 @@ attempt() {
 run_part() {
     case $1 in
     random)
-        attempt env POINTSMAN_TEST_TIMES="$times" $long
+        attempt env POINTSMAN_TEST_TIMES="$times" POINTSMAN_TEST_SEED="$seed" $long
         ;;
     clusters)
         attempt $long --run-ignored=only -E "binary(clusters) - ($not_long)"
