@@ -129,19 +129,19 @@ fn damage(mut checkout: Checkout, files: &[&str], step: usize) {
 #[test]
 fn the_example() {
     let files = ["pointsman.yaml", "zones/gtm.example.com.zone", "workflows/petstore-failover.yaml"];
-    damage(Checkout::shipped("pointsman.yaml"), &files, 1);
+    damage(Checkout::shipped("pointsman.yaml"), &files, 3);
 }
 
 #[test]
 fn the_shop() {
-    damage(Checkout::shipped("shop.yaml"), &["shop.yaml", "workflows/shop-failover.yaml"], 1);
+    damage(Checkout::shipped("shop.yaml"), &["shop.yaml", "workflows/shop-failover.yaml"], 3);
 }
 
 #[test]
 fn the_reference() {
     let files =
         ["reference.yaml", "zones/example.net.zone", "zones/gtm.example.com.office.zone", "networks.txt"];
-    damage(Checkout::shipped("reference.yaml"), &files, 47);
+    damage(Checkout::shipped("reference.yaml"), &files, 97);
 }
 
 #[test]

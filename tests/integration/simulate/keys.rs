@@ -59,6 +59,10 @@ impl Keys {
     /// One round. Returns the order that shares newer keys.
     pub fn maintain(&mut self, daemon: &mut Daemon, now: Timestamp) -> Option<OrderKind> {
         let zone = Name::parse("example.com").unwrap();
+        if !daemon.setup().config.zones.iter().any(|it| it.name == zone) {
+            return None;
+        }
+
         let offer = self.sync(&zone, daemon.storage().shared_keys(&zone));
         let digest = stable_hash(format!("{:?}", self.served()?).as_bytes());
         if offer.is_none() {

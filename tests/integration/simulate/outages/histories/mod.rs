@@ -36,8 +36,6 @@ const COMMANDS_MAX: usize = 2;
 /// The seconds in which a stopped site loses its lease.
 const DISTORTION_SHOWS_WITHIN: u64 = 15;
 const PRESCALE: u64 = 40;
-/// Seeds that have found defects.
-const FOUND: &[u64] = &[15, 16, 211, 1002, 2026, 23543, 23550, 30041, 30343, 32105, 32180, 32456];
 
 struct History {
     it: Installation<Modelled>,
@@ -267,11 +265,11 @@ fn printed_bounds() -> serde_json::Value {
     serde_json::from_slice::<serde_json::Value>(&output.stdout).unwrap()[0]["power_cut"].take()
 }
 
-#[test]
-fn a_failover_happens_when_it_should_and_only_then() {
+/// Plays the seeds, and prints the story of each one that fails. Returns how often a writer was moved.
+fn play_all(seeds: impl IntoIterator<Item = u64>) -> usize {
     let bounds = printed_bounds();
     let (mut count, mut moves, mut promises, mut failed) = (0, 0, 0, Vec::new());
-    for seed in FOUND.iter().copied().chain(seeds(2)) {
+    for seed in seeds {
         count += 1;
         match History::play(seed, &bounds) {
             Ok(more) => (moves, promises) = (moves + more.0, promises + more.1),
@@ -281,8 +279,44 @@ fn a_failover_happens_when_it_should_and_only_then() {
             }
         }
     }
+
     eprintln!("{count} seeds with {moves} moves and {promises} predicted recoveries");
-    assert!(failed.is_empty() && moves > 0, "these seeds fail: {failed:?}");
+    assert!(failed.is_empty(), "these seeds fail: {failed:?}");
+    moves
+}
+
+#[test]
+fn a_failover_happens_when_it_should_and_only_then() {
+    play_all(seeds(2));
+}
+
+/// Each seed that has found a defect is a test of its own, so that they run in parallel.
+macro_rules! regressions {
+    ($($name:ident: $seed:literal,)*) => {$(
+        #[test]
+        fn $name() {
+            play_all([$seed]);
+        }
+    )*};
+}
+
+regressions! {
+    seed_211: 211,
+    seed_1002: 1002,
+    seed_2026: 2026,
+    seed_23543: 23543,
+    seed_23550: 23550,
+    seed_30041: 30041,
+    seed_30343: 30343,
+    seed_32105: 32105,
+    seed_32180: 32180,
+    seed_32456: 32456,
+}
+
+/// These seeds have found defects too. They also show that the histories move writers at all.
+#[test]
+fn seeds_15_and_16_move_the_writer() {
+    assert!(play_all([15, 16]) > 0);
 }
 
 /// Episodes that are too rare among the first seeds.
