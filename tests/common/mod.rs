@@ -183,7 +183,7 @@ pub fn until(what: &str, within: Duration, mut so: impl FnMut() -> bool) {
         assert_servers_run();
         let waited = now() - start;
         assert!(waited < within, "waited {within:?} for {what}");
-        std::thread::sleep((waited / 4).clamp(Duration::from_millis(20), Duration::from_millis(250)));
+        std::thread::sleep(pause_after(waited));
     }
 }
 
@@ -192,9 +192,14 @@ pub async fn until_async(what: &str, within: Duration, mut so: impl AsyncFnMut()
     let start = now();
     while !so().await {
         assert_servers_run();
-        assert!(now() - start < within, "waited {within:?} for {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        let waited = now() - start;
+        assert!(waited < within, "waited {within:?} for {what}");
+        tokio::time::sleep(pause_after(waited)).await;
     }
+}
+
+fn pause_after(waited: Duration) -> Duration {
+    (waited / 4).clamp(Duration::from_millis(20), Duration::from_millis(250))
 }
 
 #[allow(clippy::disallowed_methods, reason = "tests against real programs run on real time")]

@@ -36,6 +36,14 @@ pub const ROLES: &str = "CREATE ROLE pointsman LOGIN CREATEROLE PASSWORD 'points
      GRANT ALL ON orders TO web;
      GRANT ALL ON SEQUENCE orders_id_seq TO web";
 
+/// The same passwords, hashed with one round of SCRAM instead of 4,096. Every probe logs in, and the rounds would cost as
+/// much as the rest of the probe. Tests that set a password get the usual hash.
+const CHEAP_PASSWORDS: &str = "
+    ALTER ROLE pointsman PASSWORD 'SCRAM-SHA-256$1:cG9pbnRzbWFu$\
+        5pOgz4L4Kf9e8gnY0babIaOEUR+5d2vl/O18EhRtaRs=:raGs3JeszNmlBm5Oh37m56+uYHeOq6hdHcIXVgfOHvk=';
+    ALTER ROLE app PASSWORD 'SCRAM-SHA-256$1:cG9pbnRzbWFu$\
+        Ofmy1untMstSVnMyUoKMSBLnY9DQ5ay/XOaTN6hHGGY=:3fak2cSq7tuEYveF9C2d64IS5fWcFwt+vMpiWW7LKyg='";
+
 /// One PostgreSQL server.
 pub struct Postgres {
     pub port: u16,
@@ -88,6 +96,7 @@ fn initialize(binaries: &Path, destination: &Path) {
     primary.start();
     primary.sql("CREATE ROLE repl REPLICATION LOGIN");
     primary.sql(ROLES);
+    primary.sql(CHEAP_PASSWORDS);
     if primary.sql("SELECT current_setting('server_version_num')::int >= 160000") == "t" {
         primary.sql("GRANT app, web, archive TO pointsman WITH ADMIN OPTION, INHERIT FALSE, SET FALSE");
     }
@@ -153,7 +162,7 @@ impl Postgres {
         let (port, address) = (self.port, &self.host.address);
         let mut lines = format!(
             "port = {port}\nlisten_addresses = '{address}'\nunix_socket_directories = ''\n\
-             fsync = off\nmax_connections = 40\nshared_buffers = 16MB\nwal_level = replica\nwal_log_hints = on\n\
+             fsync = off\njit = off\nmax_connections = 40\nshared_buffers = 16MB\nwal_level = replica\nwal_log_hints = on\n\
              hot_standby = on\nmax_wal_senders = 8\nwal_keep_size = 256MB\nmax_prepared_transactions = 4\n\
              dynamic_shared_memory_type = mmap\nwal_retrieve_retry_interval = 200ms\nlog_line_prefix = '%m [%p] %u %a '\n",
         );
