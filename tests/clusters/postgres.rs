@@ -405,7 +405,7 @@ fn psql_gets_in(psql: &Path, primary: &Postgres, mode: &str, ca: Option<&Path>) 
 #[ignore = "long"]
 async fn sslmode_behaves_as_in_psql() {
     let mut primary = Postgres::primary("modes");
-    let psql = find("psql", "postgresql-client-15", &["/usr/lib/postgresql/15/bin"]);
+    let psql = find("psql", "postgresql-client", &[crate::common::postgres_programs()]);
     let all = openssl::make(primary.directory());
     let modes = [
         ("disable", PostgresTls::Disable),

@@ -142,6 +142,14 @@ pub fn find(program: &str, package: &str, further: &[&str]) -> PathBuf {
     found.unwrap_or_else(|| lacks(package))
 }
 
+/// The directory of the programs of Debian's PostgreSQL: version 15 in Debian 12, and 17 in Debian 13.
+#[track_caller]
+pub fn postgres_programs() -> &'static str {
+    let known = ["/usr/lib/postgresql/17/bin", "/usr/lib/postgresql/16/bin", "/usr/lib/postgresql/15/bin"];
+    let found = known.into_iter().find(|directory| Path::new(directory).join("postgres").is_file());
+    found.unwrap_or_else(|| lacks("postgresql"))
+}
+
 /// Fails a test that cannot run here. A test that returned early would count as passed.
 #[track_caller]
 pub fn lacks(what: &str) -> ! {

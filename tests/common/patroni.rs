@@ -9,10 +9,9 @@ use pointsman_config::{DatabaseTarget, HostPort, PostgresTls};
 
 use super::net::Net;
 use super::scene::System;
-use super::{Program, Scratch, find, http, ports, until};
+use super::{Program, Scratch, find, http, ports, postgres_programs, until};
 
 const USER: &str = "postgres";
-pub const BINARIES: &str = "/usr/lib/postgresql/15/bin";
 
 pub struct Patroni {
     etcd: PathBuf,
@@ -40,7 +39,7 @@ impl Timing {
 impl Patroni {
     /// Finds the programs.
     pub fn find(hosts: usize) -> Self {
-        find("postgres", "postgresql-15", &[BINARIES]);
+        postgres_programs();
         find("curl", "curl", &[]);
         Self {
             etcd: find("etcd", "etcd-server", &[]),
@@ -75,7 +74,7 @@ struct Member<'a> {
 impl Member<'_> {
     fn file(&self, own: &Path) -> String {
         let Self { name, address, rest, timing: Timing { ttl, loop_wait, retry_timeout }, .. } = self;
-        let own = own.display();
+        let (own, programs) = (own.display(), postgres_programs());
         let stores: Vec<_> = self.stores.iter().map(|store| format!("\"{store}:2379\"")).collect();
         let follows = self.follows.map_or_else(String::new, |host| {
             format!(
@@ -100,7 +99,7 @@ postgresql:
   connect_address: \"{address}:5432\"
   data_dir: {own}/data
   pgpass: {own}/pgpass
-  bin_dir: {BINARIES}
+  bin_dir: {programs}
   authentication:
     superuser: {{username: postgres, password: pg}}
     replication: {{username: repl, password: repl}}

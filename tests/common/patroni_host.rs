@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use super::daemon::tested;
 use super::database_host::{WRAPPER, start_agent};
-use super::patroni::{BINARIES, Region};
+use super::patroni::Region;
 use super::postgres::{command, give_away, query};
-use super::{Program, ports, until};
+use super::{Program, ports, postgres_programs, until};
 
 pub struct PatroniHost {
     directory: PathBuf,
@@ -28,7 +28,7 @@ impl PatroniHost {
         }
         let mut host = Self { directory, member, port: ports::free(), agent: None };
         for name in ["pg_ctl", "psql", "pg_rewind", "pg_basebackup", "pg_receivewal"] {
-            host.write(name, &WRAPPER.replace("PROGRAMS", BINARIES));
+            host.write(name, &WRAPPER.replace("PROGRAMS", postgres_programs()));
         }
         let file = format!(
             "cluster: db\nserver: {}:5432\nwork: work\npostgres: {{data: {:?}, programs: {:?}, login: user=repl}}\n",
@@ -106,7 +106,7 @@ impl PatroniHost {
     /// Queries a saved data directory, as the manual describes.
     pub fn read_saved(&self, saved: &Path, sql: &str) -> String {
         let control = |arguments: &[&str]| {
-            let mut control = command(&Path::new(BINARIES).join("pg_ctl"));
+            let mut control = command(&Path::new(postgres_programs()).join("pg_ctl"));
             control.arg("-D").arg(saved).arg("-l").arg(self.directory.join("saved.log")).args(arguments);
             control.stdout(Stdio::null()).status().unwrap().success()
         };

@@ -145,7 +145,7 @@ impl Postgres {
     }
 
     fn create(fill: fn(&Path, &Path), name: &str, settings: &[&str], host: Host) -> Self {
-        let binaries = find("initdb", "postgresql-15", DEBIAN);
+        let binaries = find("initdb", "postgresql", DEBIAN);
         let binaries = binaries.canonicalize().unwrap().parent().unwrap().to_owned();
         let scratch = Arc::new(Scratch::new("postgres"));
         give_away(scratch.path());

@@ -10,14 +10,14 @@ use std::process::Command;
 use std::sync::{Arc, Mutex};
 
 use crate::cluster::PATIENCE;
-use crate::common::Program;
 use crate::common::daemon::tested;
 use crate::common::postgres::{command, give_away};
+use crate::common::{Program, postgres_programs};
 use crate::layout::Product;
+use crate::mariadb;
 use crate::mocks::Background;
 use crate::server::{Server, kill_descendants};
 use crate::story::{sleep, within};
-use crate::{mariadb, postgres};
 
 const PORT: u16 = 8055;
 
@@ -54,7 +54,7 @@ impl Kit {
                     server.data()
                 ),
                 programs: ["psql", "pg_ctl", "pg_rewind", "pg_basebackup", "pg_receivewal", "pg_waldump"]
-                    .map(|name| (name, format!("{}/{name}", postgres::BINARIES)))
+                    .map(|name| (name, format!("{}/{name}", postgres_programs())))
                     .into(),
                 as_owner: command,
             },

@@ -6,7 +6,7 @@ use crate::agent::{self, Agent};
 use crate::applications::Applications;
 use crate::common::etcd::Etcd;
 use crate::common::net::{Host, Net};
-use crate::common::{Program, Scratch, find};
+use crate::common::{Program, Scratch, find, postgres_programs};
 use crate::guard::Guard;
 use crate::layout::{Layout, Product, REGIONS};
 use crate::mocks::Mocks;
@@ -26,7 +26,7 @@ pub struct Models {
 
 impl Models {
     pub fn create() -> Self {
-        find("postgres", "postgresql-15", &[postgres::BINARIES]);
+        postgres_programs();
         find("mariadbd", "mariadb-server", &["/usr/sbin"]);
         find("mariadb-backup", "mariadb-backup", &[]);
         find("pgbackrest", "pgbackrest", &[]);

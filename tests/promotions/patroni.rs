@@ -2,9 +2,9 @@
 
 use serde_json::{Map, Value, json};
 
-use crate::common::http;
+use crate::common::{http, postgres_programs};
 use crate::layout::{Product, REGIONS};
-use crate::postgres::{BINARIES, SETTINGS, as_postgres};
+use crate::postgres::{SETTINGS, as_postgres};
 use crate::server::Server;
 
 pub fn command_line(server: &Server) -> Vec<String> {
@@ -45,7 +45,7 @@ pub fn configure(server: &Server, store: &str, scope: &str, follows: Option<&Ser
             "connect_address": format!("{address}:5432"),
             "data_dir": server.data(),
             "pgpass": server.directory().join("pgpass"),
-            "bin_dir": BINARIES,
+            "bin_dir": postgres_programs(),
             "authentication": {"superuser": {"username": "postgres"}, "replication": {"username": "repl"}},
             "basebackup": ["no-sync", {"checkpoint": "fast"}],
         },

@@ -4,10 +4,9 @@ use std::process::Command;
 
 use crate::cluster::PATIENCE;
 use crate::common::database_host::GRANTS;
+use crate::common::postgres_programs;
 use crate::server::Server;
 use crate::story::within;
-
-pub const BINARIES: &str = "/usr/lib/postgresql/15/bin";
 
 /// `max_prepared_transactions`
 pub const PREPARED_MAX: usize = 60;
@@ -64,7 +63,7 @@ pub fn as_postgres(program: &str) -> Vec<String> {
 }
 
 pub fn command_line(server: &Server) -> Vec<String> {
-    let mut description = as_postgres(&format!("{BINARIES}/postgres"));
+    let mut description = as_postgres(&format!("{}/postgres", postgres_programs()));
     description.extend([format!("-D{}", server.data().display()), format!("-h{}", server.host.address)]);
     description.extend(SETTINGS.map(|(name, value)| format!("--{name}={value}")));
     description.push(format!("--unix_socket_directories={}", server.directory().display()));
@@ -102,7 +101,7 @@ pub fn commit_prepared(server: &Server) -> Result<(), String> {
 
 /// Runs one of PostgreSQL's tools on the server's data directory.
 fn run_tool(server: &Server, tool: &str, arguments: &[&str]) -> Result<(), String> {
-    let words = as_postgres(&format!("{BINARIES}/{tool}"));
+    let words = as_postgres(&format!("{}/{tool}", postgres_programs()));
     let mut command = Command::new(&words[0]);
     command.args(&words[1..]).arg("-D").arg(server.data()).arg("--no-sync").args(arguments);
     let output = command.env("LC_ALL", "C").current_dir("/").output().unwrap();

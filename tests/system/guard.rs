@@ -27,7 +27,7 @@ use crate::common::mysql_pair::{Kind, Server};
 use crate::common::net::Net;
 use crate::common::postgres::Postgres;
 use crate::common::systemd::Systemd;
-use crate::common::{Program, Scratch, config, servers, until};
+use crate::common::{Program, Scratch, config, postgres_programs, servers, until};
 use crate::database::{
     PROMOTE, Pair, applied, approved, asks, call, in_recovery, log_of, not_applied, nothing_changed,
 };
@@ -68,11 +68,11 @@ impl Supervisor for Watcher {
 /// An application that writes whenever it can, and records the time of each commit.
 fn application(net: &Net, server: &Postgres, notes: &Path) -> Program {
     let host = if server.host.address == net.address(EU) { EU } else { US };
-    let script = "while :; do /usr/lib/postgresql/15/bin/psql -X -q \"$1\" -c \"INSERT INTO orders (note) VALUES ('x')\" 2>/dev/null \
+    let script = "while :; do \"$3/psql\" -X -q \"$1\" -c \"INSERT INTO orders (note) VALUES ('x')\" 2>/dev/null \
         && date +%s%N >> \"$2\"; sleep 0.2; done";
     let login = format!("{} user=web dbname=postgres connect_timeout=1", server.place());
     let mut command = net.on(host, "/bin/sh");
-    command.args(["-c", script, "sh", &login]).arg(notes);
+    command.args(["-c", script, "sh", &login]).arg(notes).arg(postgres_programs());
     Program::start(&mut command, "application", &notes.with_extension("log"))
 }
 
