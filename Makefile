@@ -13,16 +13,25 @@ demo:
 	cargo run -- demo
 
 # Installs the servers that the tests use (tests/install-tools.sh), then runs all tests, or those of some areas:
-# `make test ONLY="patroni cluster"`. The compiler works while packages are installed.
+# `make test ONLY="patroni cluster"`. In a complete run, the compiler works while packages are installed. It has a
+# process group of its own, which is ended if the installation fails or is interrupted.
 ONLY ?=
 test:
-	$(if $(ONLY),,./tests/build.sh &) ./tests/install-tools.sh; installed=$$?; wait; exit $$installed
+	./tests/install-tools.sh --check $(ONLY)
+ifeq ($(strip $(ONLY)),)
+	setsid ./tests/build.sh & build=$$!; \
+	trap 'kill -TERM -$$build 2>/dev/null' EXIT; trap 'exit 130' HUP INT TERM; \
+	./tests/install-tools.sh && wait
+else
+	./tests/install-tools.sh $(ONLY)
+endif
 	./tests/run.sh $(ONLY)
 
-# Runs `make test` on the last commit in a new Debian 12 root, which has only what the README requires. Needs root and
-# debootstrap.
+# Runs `make test` on the last commit in a new Debian root, which has only what the README requires, and checks that no
+# service was enabled there: `make test-clean DEBIAN=13 ONLY=patroni`. Needs root and debootstrap.
+DEBIAN ?= 12
 test-clean:
-	./tests/clean-root.sh
+	DEBIAN='$(DEBIAN)' ONLY='$(ONLY)' ./tests/clean-root.sh
 
 # `make test` with a new seed and TIMES as many tries of every randomised test. Then the long tests, and the tests of
 # databases with other versions. PART chooses among the parts of tests/long.sh: `make test-long PART="clusters newest"`.

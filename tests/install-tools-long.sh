@@ -8,6 +8,7 @@
 #     their tests are skipped
 #   - the newest versions of the clustered systems that Debian, conda-forge and PyPI have
 #   - the released versions of Pointsman
+# The long tests need Debian 12, and `tests/install-tools.sh --long` refuses any other system.
 # Nothing is installed: the programs go to ${XDG_CACHE_HOME:-~/.cache}/pointsman-tests, where the tests look for them,
 # and those that do not run as root to /var/cache/pointsman-tests.
 #
