@@ -255,7 +255,9 @@ impl Region {
         until("the standby to stream", Duration::from_secs(60), || {
             let listed =
                 http::request(&format!("{}:8008", self.wait_for_leader()), "GET", "/cluster", "", "");
-            listed.is_some_and(|(_, members)| members.matches("\"running\"").count() == 2)
+            // Patroni 3.0 lists a standby as `running`, and later versions as `streaming`.
+            let count = |members: &str, state: &str| members.matches(&format!("\"{state}\"")).count();
+            listed.is_some_and(|(_, members)| count(&members, "running") + count(&members, "streaming") == 2)
                 && self.try_sql("SELECT state FROM pg_stat_replication").as_deref() == Ok("streaming")
         });
     }

@@ -23,7 +23,7 @@ use super::{PATIENCE, Program, Scratch, copy_directory, find, now, ports, shared
 const DEBIAN: &[&str] =
     &["/usr/lib/postgresql/17/bin", "/usr/lib/postgresql/16/bin", "/usr/lib/postgresql/15/bin"];
 
-/// The roles and the table of an application, and the role that the daemon uses.
+/// The roles and the table of an application, and the role that the daemon uses. `rewind` is a role of Patroni.
 pub const ROLES: &str = "CREATE ROLE pointsman LOGIN CREATEROLE PASSWORD 'points';
      GRANT pg_monitor, pg_signal_backend TO pointsman;
      GRANT EXECUTE ON FUNCTION pg_promote(boolean, integer) TO pointsman;
@@ -34,7 +34,12 @@ pub const ROLES: &str = "CREATE ROLE pointsman LOGIN CREATEROLE PASSWORD 'points
      CREATE TABLE orders (id bigserial PRIMARY KEY, note text, at timestamptz DEFAULT clock_timestamp());
      ALTER TABLE orders OWNER TO app;
      GRANT ALL ON orders TO web;
-     GRANT ALL ON SEQUENCE orders_id_seq TO web";
+     GRANT ALL ON SEQUENCE orders_id_seq TO web;
+     DO $$ DECLARE name text; BEGIN
+       FOR name IN SELECT rolname FROM pg_roles WHERE rolname IN ('app', 'web', 'archive', 'rewind')
+         AND current_setting('server_version_num')::int >= 160000
+       LOOP EXECUTE format('GRANT %I TO pointsman WITH ADMIN OPTION, INHERIT FALSE, SET FALSE', name); END LOOP;
+     END $$";
 
 /// The same passwords, hashed with one round of SCRAM instead of 4,096. Every probe logs in, and the rounds would cost as
 /// much as the rest of the probe. Tests that set a password get the usual hash.
@@ -97,9 +102,6 @@ fn initialize(binaries: &Path, destination: &Path) {
     primary.sql("CREATE ROLE repl REPLICATION LOGIN");
     primary.sql(ROLES);
     primary.sql(CHEAP_PASSWORDS);
-    if primary.sql("SELECT current_setting('server_version_num')::int >= 160000") == "t" {
-        primary.sql("GRANT app, web, archive TO pointsman WITH ADMIN OPTION, INHERIT FALSE, SET FALSE");
-    }
     primary.sql("ALTER DATABASE template0 IS_TEMPLATE false");
     primary.sql("DROP DATABASE template0");
     primary.shut_down();

@@ -168,7 +168,9 @@ impl Layout {
             Product::SpanningPatroni => ("postgres", "patroni: {spans_regions: true}".to_owned()),
             Product::Mariadb => (
                 "mysql",
-                format!("{bounds}, user: pointsman, proof: {{user: app}}, replication: {{user: repl}}"),
+                format!(
+                    "{bounds}, user: pointsman, proof: {{user: app}}, replication: {{user: repl, password: {{file: replica.password}}}}"
+                ),
             ),
         };
         let members = each(&|region, host| match self.product {

@@ -9,6 +9,9 @@ use crate::story::within;
 
 pub const SERVER: &str = "/usr/sbin/mariadbd";
 
+/// From MariaDB 11.4, a replica uses TLS, and needs a password to verify its source's self-signed certificate.
+pub const REPLICA_PASSWORD: &str = "copy";
+
 /// Settings that keep the files small.
 const STORAGE: [&str; 6] = [
     "--innodb-buffer-pool-size=8M",
@@ -78,7 +81,8 @@ pub fn command_line(server: &Server) -> Vec<String> {
 /// Creates the data directory that every server starts from. Its binary log is empty.
 pub fn create_model(server: &Server) {
     let schema = server.directory().join("schema.sql");
-    std::fs::write(&schema, SCHEMA).unwrap();
+    let password = format!("ALTER USER repl@'%' IDENTIFIED BY '{REPLICA_PASSWORD}';\n");
+    std::fs::write(&schema, format!("{SCHEMA}{password}")).unwrap();
     let mut install = Command::new("mariadb-install-db");
     install.args([
         "--no-defaults",
@@ -101,7 +105,8 @@ pub fn rebuild(server: &Server, writer: &Server) -> Result<(), String> {
     server.start();
     within(60.0, || server.answers());
     let source = format!(
-        "CHANGE MASTER TO MASTER_HOST='{}', MASTER_USER='repl', MASTER_USE_GTID=slave_pos, MASTER_CONNECT_RETRY=1",
+        "CHANGE MASTER TO MASTER_HOST='{}', MASTER_USER='repl', MASTER_PASSWORD='{REPLICA_PASSWORD}', \
+         MASTER_USE_GTID=slave_pos, MASTER_CONNECT_RETRY=1",
         writer.host.address
     );
     server

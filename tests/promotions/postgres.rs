@@ -35,7 +35,7 @@ pub const SETTINGS: [(&str, &str); 17] = [
 ];
 
 /// The application's table, and the privileges that docs/reference/databases.md asks for.
-const SCHEMA: [&str; 16] = [
+const SCHEMA: [&str; 17] = [
     "CREATE ROLE rotated LOGIN REPLICATION PASSWORD 'new'",
     "CREATE TABLE churn (id int)",
     "CREATE ROLE repl LOGIN REPLICATION",
@@ -46,6 +46,9 @@ const SCHEMA: [&str; 16] = [
     "GRANT pg_monitor, pg_signal_backend TO pointsman",
     "GRANT EXECUTE ON FUNCTION pg_promote(boolean, integer) TO pointsman",
     "GRANT CREATE ON DATABASE postgres TO pointsman",
+    "DO $$ BEGIN IF current_setting('server_version_num')::int >= 160000 THEN
+       EXECUTE 'GRANT app TO pointsman WITH ADMIN OPTION, INHERIT FALSE, SET FALSE';
+     END IF; END $$",
     "GRANT ALTER SYSTEM ON PARAMETER synchronous_standby_names TO pointsman",
     "GRANT EXECUTE ON FUNCTION pg_reload_conf() TO pointsman",
     GRANTS,

@@ -55,6 +55,7 @@ impl<'a> Sites<'a> {
             let (daemon, log) = (Daemon::prepare("site"), story.log(&format!("site{site}")));
             daemon.write("pointsman.yaml", &configuration);
             daemon.write("password", crate::valkey::PASSWORD);
+            daemon.write("replica.password", crate::mariadb::REPLICA_PASSWORD);
             daemon.write("failover.yaml", &layout.workflow());
             daemon.write("rejoin.yaml", &layout.rejoin_workflow());
             File::create(&log).unwrap();

@@ -77,7 +77,12 @@ fn a_fence_that_a_new_role_has_undone_is_put_back() {
     world.move_to_ams();
     let earlier = world.messages().len();
 
-    fra.sql("CREATE ROLE rotated LOGIN PASSWORD 'new' IN ROLE app");
+    fra.sql(
+        "CREATE ROLE rotated LOGIN PASSWORD 'new' IN ROLE app;
+         DO $$ BEGIN IF current_setting('server_version_num')::int >= 160000 THEN
+           EXECUTE 'GRANT rotated TO pointsman WITH ADMIN OPTION, INHERIT FALSE, SET FALSE';
+         END IF; END $$",
+    );
     let login = format!("{} user=rotated password=new dbname=postgres", fra.place());
     until("the new role to be shut out", PATIENCE, || {
         query(&login, "SELECT 1").is_err_and(|why| why.contains("not permitted to log in"))

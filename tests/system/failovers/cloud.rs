@@ -182,7 +182,8 @@ fn the_old_writer_gets_its_role_back_if_nothing_is_promoted() {
 fn a_promotion_by_hand_does_not_cancel_a_failover_that_asks() {
     let (world, provider, [mut fra, mut ams]) = start(0, &["fra"]);
     disconnect(&ams);
-    insert(&fra, 5).unwrap();
+    // These orders exceed `maximum_lag_on_failover`.
+    insert(&fra, 100).unwrap();
     std::thread::sleep(Duration::from_secs(3));
     fra.kill();
     world.asks();
