@@ -116,6 +116,8 @@ pub fn certificates_by(directory: &Path, (year, month, day): (i32, u8, u8), by: 
     let mut ca = CertificateParams::new(Vec::<String>::new()).unwrap();
     ca.distinguished_name.push(DnType::CommonName, by);
     ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    // Python 3.13 requires a CA's key usage, and the identifier of its key in the certificates that it issues.
+    ca.key_usages = vec![rcgen::KeyUsagePurpose::KeyCertSign];
     let ca_key = KeyPair::generate().unwrap();
     let ca_pem = ca.self_signed(&ca_key).unwrap().pem();
     let issuer = Issuer::new(ca, ca_key);
@@ -128,6 +130,7 @@ pub fn certificates_by(directory: &Path, (year, month, day): (i32, u8, u8), by: 
         // Must differ from the CA's name: OpenSSL would take the certificate for self-signed.
         params.distinguished_name.push(rcgen::DnType::CommonName, name);
         params.extended_key_usages = purposes;
+        params.use_authority_key_identifier_extension = true;
         params.distinguished_name.push(DnType::CommonName, name);
         params.not_after = rcgen::date_time_ymd(year, month, day);
         let key = KeyPair::generate().unwrap();

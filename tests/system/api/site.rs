@@ -57,6 +57,8 @@ pub fn new_ca() -> Ca {
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.distinguished_name.push(rcgen::DnType::CommonName, "test CA");
+    // Python 3.13 requires a CA's key usage, and the identifier of its key in the certificates that it issues.
+    params.key_usages = vec![rcgen::KeyUsagePurpose::KeyCertSign];
     CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
 }
 
@@ -65,6 +67,7 @@ pub fn issue(ca: &Ca, names: &[&str], until: i32) -> String {
     let mut params =
         CertificateParams::new(names.iter().map(ToString::to_string).collect::<Vec<_>>()).unwrap();
     params.not_after = rcgen::date_time_ymd(until, 1, 1);
+    params.use_authority_key_identifier_extension = true;
     let key = KeyPair::generate().unwrap();
     params.signed_by(&key, ca).unwrap().pem() + &key.serialize_pem()
 }

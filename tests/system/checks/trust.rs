@@ -59,7 +59,7 @@ async fn checks_trust_the_same_servers_as_curl() {
     assert_eq!(trusted, 12, "six kinds, by two versions");
 }
 
-/// Version 1 certificates, as `openssl x509 -req` makes them without an extensions file.
+/// Version 1 certificates, as `openssl x509 -req` of OpenSSL 3.0 makes them without an extensions file.
 #[tokio::test]
 async fn version_1_certificates_work_as_client_certificates() {
     let scratch = Scratch::new("shown");
