@@ -244,6 +244,7 @@ fn transcript() {
             && status["sites"][0]["anycast"] == "serving"
             && status["readiness"].as_array().is_some_and(|workflows| workflows.len() == 2)
             && site.sample.daemon.get("/v1/obligations")[0]["next"].is_string()
+            && site.sample.daemon.metric("pointsman_store_quota_bytes").is_some()
     });
     site.sample.replay();
 }
