@@ -35,7 +35,7 @@ zone \"cloud.example\" {{ type primary; file \"{directory}/cloud.zone\"; }};
         std::fs::write(&file, config).unwrap();
         write(&scratch, records);
         let mut command = Command::new(binary);
-        command.args(["-g", "-X", "none", "-c"]).arg(&file);
+        command.args(["-g", "-c"]).arg(&file);
         let program = Program::start(&mut command, "named", &scratch.path().join("log"));
         let cloud = Self { address: SocketAddr::from(([127, 0, 0, 1], port)), program, scratch };
         until("BIND to answer", Duration::from_secs(30), || {

@@ -82,7 +82,7 @@ ns1.gtm  A    45.10.1.53
 ns2.gtm  A    91.20.2.53
          AAAA 2a0b:2::53
 ";
-/// The root zone, including the reverse names of the daemon's addresses.
+/// The root zone, including the reverse names of the daemon's addresses, and their autonomous systems for zonemaster.
 const ROOT: &str = "\
 $TTL 86400
 .                 SOA  a.root. hostmaster.example.com. 1 14400 3600 1209600 300
@@ -102,6 +102,10 @@ ns2.example.com.  AAAA 2a0d:4::53
 53.2.20.91.in-addr.arpa. PTR ns2.gtm.example.com.
 3.5.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.1.0.0.0.a.0.a.2.ip6.arpa. PTR ns1.gtm.example.com.
 3.5.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.2.0.0.0.b.0.a.2.ip6.arpa. PTR ns2.gtm.example.com.
+*.45.origin.asnlookup.zonemaster.net.       TXT \"64496 | 45.10.1.0/24 | NL | ripencc | 2020-01-01\"
+*.91.origin.asnlookup.zonemaster.net.       TXT \"64497 | 91.20.2.0/24 | NL | ripencc | 2020-01-01\"
+*.a.0.a.2.origin6.asnlookup.zonemaster.net. TXT \"64496 | 2a0a:1::/32 | NL | ripencc | 2020-01-01\"
+*.b.0.a.2.origin6.asnlookup.zonemaster.net. TXT \"64497 | 2a0b:2::/32 | NL | ripencc | 2020-01-01\"
 ";
 /// Root hints for resolvers.
 const HINTS: &str = "\
@@ -344,12 +348,13 @@ fn find_nothing(internet: &Internet) {
     let (lines, findings) = internet.zonemaster();
     assert!(findings.is_empty(), "zonemaster: {findings:#?}");
     // The checkers got as far as testing keys, denial of existence, CDS, EDNS and the zone itself.
-    for tag in ["HAS_PARENT", "ADDRESSES_MATCH", "ALGORITHM_OK", "DS10_HAS_NSEC", "DS15_HAS_CDS_AND_CDNSKEY"]
+    let has = |tag| lines.iter().any(|line| line.split_whitespace().nth(3) == Some(tag));
+    assert!(has("HAS_PARENT") || has("B01_PARENT_FOUND"), "no parent: {lines:#?}");
+    for tag in ["ADDRESSES_MATCH", "ALGORITHM_OK", "DS10_HAS_NSEC", "DS15_HAS_CDS_AND_CDNSKEY"]
         .into_iter()
         .chain(["EDNS0_SUPPORT", "NO_UPWARD_REFERRAL", "CASE_QUERIES_RESULTS_OK", "ONE_SOA"])
     {
-        let told = lines.iter().any(|line| line.split_whitespace().nth(3) == Some(tag));
-        assert!(told, "no {tag}: {lines:#?}");
+        assert!(has(tag), "no {tag}: {lines:#?}");
     }
 
     internet.probe();

@@ -67,7 +67,9 @@ async fn uses_the_configured_http_version() {
     }
     fails(see(secure(nginx.old, V2)).await, "(ALPN)");
     fails(see(clear(nginx.plain, V2)).await, "does not speak HTTP/2");
-    fails(see(clear(nginx.h2c, V1_1)).await, "does not speak HTTP");
+    // A server that speaks only HTTP/2 sends its settings and GOAWAY. From version 1.25.1, nginx is no such server.
+    let only_http2 = says(b"\0\0\0\x04\0\0\0\0\0\0\0\x08\x07\0\0\0\0\0\0\0\0\0\0\0\0\x01").await;
+    fails(see(clear(only_http2.address.port(), V1_1)).await, "does not speak HTTP");
     // The result shows the duration of each phase.
     let Finding::Pass(description) = see(secure(nginx.tls, V2)).await else { panic!() };
     for phase in ["connect ", "TLS ", "first byte "] {

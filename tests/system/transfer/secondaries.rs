@@ -44,7 +44,7 @@ impl Secondary {
     }
 
     pub fn bind(port: u16, config: impl FnOnce(&Path) -> String) -> Self {
-        Self::start("bind", "named", "bind9", port, &["-g", "-X", "none", "-c"], config)
+        Self::start("bind", "named", "bind9", port, &["-g", "-c"], config)
     }
 
     fn start(

@@ -48,9 +48,23 @@ pub enum Difference {
     /// Does not follow a CNAME for a query for RRSIG, NSEC or NSEC3, since these may exist alongside a CNAME (RFC 4035
     /// §2.5). RFC 1034 §4.3.2 step 3a makes no such exception.
     ProofAtCname,
+    /// Answers NXDOMAIN for a name whose wildcard owns no records but has names below it. RFC 4592 §4.9 requires
+    /// NOERROR. BIND 9.20 does this, and BIND 9.18 does not.
+    EmptyWildcard,
+    /// Treats an existing CNAME target as missing if either the target or the queried name has a zero byte, but not
+    /// both. RFC 2181 §11 allows any byte in a label. Knot 3.4 does this, and Knot 3.2 does not.
+    ZeroByteInChain,
 }
 
-/// The servers that show each difference. An entry that no reply shows any more fails the test.
+impl Difference {
+    /// Whether only some of the tested versions of a server show this difference.
+    pub fn depends_on_version(self) -> bool {
+        matches!(self, Self::EmptyWildcard | Self::ZeroByteInChain)
+    }
+}
+
+/// The servers that show each difference. An entry that no reply shows any more fails the test, unless it depends on
+/// the server's version.
 pub const KNOWN: &[(Difference, &[Kind])] = {
     use Kind::{Bind, Knot, Nsd};
     &[
@@ -63,6 +77,8 @@ pub const KNOWN: &[(Difference, &[Kind])] = {
         (Difference::Truncated, &[Knot, Nsd, Bind]),
         (Difference::LongChain, &[Knot, Nsd, Bind]),
         (Difference::ProofAtCname, &[Knot, Nsd, Bind]),
+        (Difference::EmptyWildcard, &[Bind]),
+        (Difference::ZeroByteInChain, &[Knot]),
     ]
 };
 
@@ -99,12 +115,22 @@ pub fn compare(
     if edns(ours) != edns(theirs) {
         return Err(format!("EDNS: {:?}, {kind:?} {:?}", edns(ours), edns(theirs)));
     }
+    let (asked, _, _) = &ours.questions[0];
     let (mut ours, mut theirs) = (Reply::from(ours.clone()), Reply::from(theirs.clone()));
+    if ours.rcode == Rcode::NOERROR && theirs.rcode == Rcode::NXDOMAIN && ends_at_empty_wildcard(case, asked)
+    {
+        met.insert(Difference::EmptyWildcard);
+        theirs.rcode = Rcode::NOERROR;
+    }
     if ours.flags.contains("tc") || theirs.flags.contains("tc") {
         // Whether the engine had a reason to truncate its reply is checked in `our_answer`.
         let aa = |reply: &Reply| reply.flags.contains("aa");
         met.insert(Difference::Truncated);
         return if aa(&ours) == aa(&theirs) { Ok(met) } else { Err("truncated, but AA differs".into()) };
+    }
+    if kind == Kind::Knot && loses_target_by_zero_byte(asked, &ours, &theirs) {
+        met.insert(Difference::ZeroByteInChain);
+        return Ok(met);
     }
     if case.rtype == RecordType::ANY && !ours.sections[ANSWER].is_empty() {
         return any(&ours, &theirs).map(|difference| difference.into_iter().collect());
@@ -130,6 +156,40 @@ pub fn compare(
     }
     additional(kind, case, &mut ours, &mut theirs, &mut met);
     if ours == theirs { Ok(met) } else { Err("different".into()) }
+}
+
+/// Whether the queried name, or the end of its CNAME chain, is matched by a wildcard that is an empty non-terminal.
+fn ends_at_empty_wildcard(case: &Case<'_>, asked: &[u8]) -> bool {
+    let links = || case.whole.sections[ANSWER].iter().filter(|line| type_of(line) == "CNAME");
+    let last = links().map(|line| data_of(line)).find(|target| links().all(|line| owner_of(line) != *target));
+    let name = match last {
+        Some(target) => Name::parse(target).expect("it was a name").as_wire().to_vec(),
+        None => asked.to_ascii_lowercase(),
+    };
+    let exists = |name: &[u8]| case.owners.iter().any(|owner| is_at_or_under(owner.as_wire(), name));
+    if exists(&name) {
+        return false;
+    }
+
+    let mut encloser = name.as_slice();
+    while !exists(encloser) {
+        encloser = &encloser[1 + usize::from(encloser[0])..];
+    }
+    let wildcard = [b"\x01*", encloser].concat();
+    exists(&wildcard) && !case.owners.iter().any(|owner| owner.as_wire() == wildcard)
+}
+
+/// Whether the replies differ after a common CNAME record, and only one of its target and the queried name has a zero
+/// byte.
+fn loses_target_by_zero_byte(asked: &[u8], ours: &Reply, theirs: &Reply) -> bool {
+    // The last byte of every name is zero.
+    let has_zero = |name: &[u8]| name[..name.len() - 1].contains(&0);
+    let common = ours.sections[ANSWER].intersection(&theirs.sections[ANSWER]);
+    let mut targets = common
+        .filter(|line| type_of(line) == "CNAME")
+        .map(|line| Name::parse(data_of(line)).expect("it was a name"));
+    let differs = ours.rcode != theirs.rcode || ours.sections[ANSWER] != theirs.sections[ANSWER];
+    differs && targets.any(|target| has_zero(target.as_wire()) != has_zero(asked))
 }
 
 /// Whether the other server stops at a CNAME that the engine follows, because the queried type may exist alongside a

@@ -173,7 +173,7 @@ fn agrees_with_knot_nsd_and_bind() {
         let (_, known) = KNOWN.iter().find(|(known, _)| known == what).expect("every difference is listed");
         assert!(known.contains(kind), "{what:?} is new in {kind:?}");
     }
-    for (known, _) in KNOWN {
+    for (known, _) in KNOWN.iter().filter(|(known, _)| !known.depends_on_version()) {
         assert!(met.iter().any(|(_, what)| what == known), "{known:?} is shown by nobody any more");
     }
 }

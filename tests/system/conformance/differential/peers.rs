@@ -67,7 +67,7 @@ impl Kind {
             ),
             Self::Bind => format!(
                 "options {{ directory \"{home}/named\"; listen-on port {port} {{ 127.0.0.1; }}; listen-on-v6 {{ none; }};\n\
-                 recursion no; pid-file none; session-keyfile none; lock-file none; notify no; empty-zones-enable no;\n\
+                 recursion no; pid-file none; session-keyfile none; notify no; empty-zones-enable no;\n\
                  minimal-responses no; minimal-any no; dnssec-validation no; answer-cookie no; max-udp-size 4096;\n\
                  check-integrity no; check-names primary ignore; check-mx ignore; check-mx-cname ignore;\n\
                  check-srv-cname ignore; check-sibling no; check-wildcard no; check-dup-records ignore;\n\
