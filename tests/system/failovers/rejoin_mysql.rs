@@ -412,8 +412,15 @@ fn semi_synchronous_replication_moves_with_the_writer_and_its_absence_is_an_aler
     let advice = world.ready(1);
     fra.sql(advice[advice.find("GRANT").unwrap()..].split(';').next().unwrap());
     let durability = fra.sql(STATE);
+    let until_seen_as_writer = |server: &Server| {
+        until("the checks to see the writer", PATIENCE, || {
+            world.daemon.get("/v1/status")["groups"][0]["evidence"]["leader"] == server.address().to_string()
+        });
+    };
 
     let moved = world.move_to_ams();
+    // Both moves can fit between two probes. The checks would then still show fra as it was before them.
+    until_seen_as_writer(&ams);
     assert_follows(&fra, &ams);
     assert_eq!(ams.sql(STATE), durability);
     world.daemon.until_health("fra", "healthy");
@@ -421,9 +428,7 @@ fn semi_synchronous_replication_moves_with_the_writer_and_its_absence_is_an_aler
     assert!(has_succeeded(&world.settled_after(&moved)));
     assert_follows(&ams, &fra);
 
-    until("the checks to see the writer", PATIENCE, || {
-        world.daemon.get("/v1/status")["groups"][0]["evidence"]["leader"] == fra.address().to_string()
-    });
+    until_seen_as_writer(&fra);
     fra.kill();
     world.move_to_ams();
     insert(&ams, "alone");
