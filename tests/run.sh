@@ -61,11 +61,11 @@ tests/build.sh $targets "$profile" --message-format=json-render-diagnostics >/de
 
 # Without a terminal there is no progress bar, so each test gets a line.
 [ -t 2 ] || export NEXTEST_STATUS_LEVEL="${NEXTEST_STATUS_LEVEL:-pass}"
-# Five slots for each core; see .config/nextest.toml. nproc ignores a container's quota, and more than eight cores
+# Seven slots for each core; see .config/nextest.toml. nproc ignores a container's quota, and more than eight cores
 # would mainly need more memory.
 cores=$(awk -v cores="$(nproc)" '$1 != "max" && $1 / $2 < cores { cores = int(($1 + $2 - 1) / $2) } END { print cores }' \
     /sys/fs/cgroup/cpu.max 2>/dev/null || nproc)
-export NEXTEST_TEST_THREADS="${NEXTEST_TEST_THREADS:-$((5 * (cores < 8 ? cores : 8)))}"
+export NEXTEST_TEST_THREADS="${NEXTEST_TEST_THREADS:-$((7 * (cores < 8 ? cores : 8)))}"
 # Only downloads may pass a proxy. 10.77.0.0/24 is the network of the tests' namespaces.
 if env | grep -Eiq '^(https?|all)_proxy=.'; then
     export no_proxy="localhost,127.0.0.0/8,::1,10.77.0.0/24${no_proxy:+,$no_proxy}"
