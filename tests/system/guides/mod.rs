@@ -171,7 +171,9 @@ fn sign_a_zone() {
     let times = "dnskey_ttl: 1s, max_ttl: 1s, propagation: 0s, safety: 0s";
     site.daemon.edit("com.zone", &format!("com.zone, dnssec: {{{times}, {parent}}}"));
     site.daemon.run(&["reload"]);
-    until("the DS record", PATIENCE, || site.daemon.cli(&["keys", "ds", "gtm.example.com"]).succeeded());
+    until("the key to wait for the parent", PATIENCE, || {
+        site.daemon.cli(&["keys", "status", "gtm.example.com"]).out.contains("ds-seen")
+    });
     let record = site.daemon.run(&["keys", "ds", "gtm.example.com"]).out;
     let tag = record.split_whitespace().nth(4).unwrap();
     let mut reader = Reader::open("how-to/sign-a-zone.md", site.daemon.directory(), &[("12345", tag)]);

@@ -199,6 +199,12 @@ pub enum KeyRefusal {
         word = .1.as_str()
     )]
     NotReady(u16, KeyState),
+    /// The key is ready, but the zone is not served with that state yet.
+    #[error(
+        "key {0} has become ready, but the zone is not served with that state everywhere yet. Keep the DS record, and try \
+         again once `pointsman keys status` shows that the key waits for the parent"
+    )]
+    NotInForce(u16),
     /// The zone is being unsigned.
     #[error("the zone is being unsigned; cancel that first with `pointsman keys unsign --cancel`")]
     Unsigning,

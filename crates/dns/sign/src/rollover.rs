@@ -275,7 +275,8 @@ impl KeyRing {
             return Err(KeyRefusal::Unsigning);
         }
         match key.state().0 {
-            KeyState::Ready if !key.pending => {
+            KeyState::Ready if key.pending => Err(KeyRefusal::NotInForce(tag)),
+            KeyState::Ready => {
                 let mut turns = Vec::new();
                 self.activate(at, now, &mut turns);
                 Ok(turns)

@@ -56,11 +56,7 @@ fn a_combined_key_comes_and_goes() {
     settle(&mut ring, &policy, at(known - 1));
     assert_eq!(states(&ring), [(1, KeyState::Published)]);
     ring.step(&policy, at(known));
-    assert_eq!(
-        ring.ds_seen(1, at(known)),
-        Err(KeyRefusal::NotReady(1, KeyState::Ready)),
-        "not answered with yet"
-    );
+    assert_eq!(ring.ds_seen(1, at(known)), Err(KeyRefusal::NotInForce(1)), "not answered with yet");
     ring.put_in_force(at(known));
     assert_eq!(states(&ring), [(1, KeyState::Ready)]);
     assert_eq!(ring.entries().map(|key| key.tag).collect::<Vec<_>>(), [1]);
