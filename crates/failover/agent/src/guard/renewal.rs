@@ -183,9 +183,9 @@ impl Renewals<'_> {
         self.set_vouching(true)?;
         let permission = self.vouch(renewal, &mut leases.writer, permission).await?;
 
-        // A running writer that has just been barred must be killed first: whatever it still commits is lost.
-        let must_kill = writes && read.permitted;
-        if matches!(permission, Permission::Barred(_)) && !must_kill {
+        // A guard that still has its permission must act on a new bar first. These requests could delay that, or fail, and
+        // whatever a barred writer still commits is lost.
+        if matches!(permission, Permission::Barred(_)) && !read.permitted {
             self.show_presence(&read.stored, &mut leases.presence).await?;
         }
         Ok(permission)
