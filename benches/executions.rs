@@ -42,7 +42,8 @@ fn main() {
 
     let fails = Arc::new(AtomicBool::new(false));
     let asking = {
-        let (fails, dns) = (Arc::clone(&fails), daemon.dns);
+        let fails = Arc::clone(&fails);
+        let dns = daemon.dns;
         std::thread::spawn(move || ask(dns, workflows, &fails))
     };
     std::thread::sleep(BEFORE);
@@ -81,7 +82,8 @@ fn main() {
 /// Starts a server that records its callers, and returns its address.
 fn listen(heard: &Heard) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (address, heard) = (listener.local_addr().unwrap(), Arc::clone(heard));
+    let address = listener.local_addr().unwrap();
+    let heard = Arc::clone(heard);
     listener.set_nonblocking(true).unwrap();
     std::thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -111,7 +113,8 @@ fn ask(dns: SocketAddr, workflows: usize, fails: &AtomicBool) -> [Vec<Duration>;
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     socket.connect(dns).unwrap();
     socket.set_read_timeout(Some(Duration::from_secs(2))).unwrap();
-    let (mut took, mut answer) = ([Vec::new(), Vec::new()], [0; 512]);
+    let mut took = [Vec::new(), Vec::new()];
+    let mut answer = [0; 512];
     for n in 0.. {
         let now = usize::from(fails.load(Ordering::Relaxed));
         if now == 0 && !took[1].is_empty() {
@@ -149,7 +152,8 @@ impl Daemon {
         let directory = std::env::temp_dir().join(format!("pointsman-bench-{}", std::process::id()));
         fs::create_dir_all(directory.join("w")).unwrap();
         let dns = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let (mut services, mut starts) = (String::new(), String::new());
+        let mut services = String::new();
+        let mut starts = String::new();
         for n in 0..workflows {
             let names = format!("names: [s{n}.gtm.example.com], policy: {{failover: [eu, us]}}");
             let answers = "switched_by: workflow, answers: {eu: 192.0.2.1, us: 192.0.2.2}";

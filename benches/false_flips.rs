@@ -37,7 +37,9 @@ fn main() {
     let net = Net::start(MEMBERS[2] + 1);
     let listeners: Vec<(u16, &str)> = (0..REGIONS).map(|n| (8000 + n, "")).collect();
     let web = |host, more| WebServer::start(&net.host(host), &listeners, more);
-    let (reloaded, mut rolled, lossy) = (web(RELOADED, ""), ROLLED.map(|host| web(host, "")), web(LOSSY, ""));
+    let reloaded = web(RELOADED, "");
+    let mut rolled = ROLLED.map(|host| web(host, ""));
+    let lossy = web(LOSSY, "");
     let idle = web(IDLE, "keepalive_timeout 2s;");
     let mut etcd = Etcd::start_on(&MEMBERS.map(|host| net.host(host)));
 
@@ -133,7 +135,8 @@ fn configuration(net: &Net, etcd: &Etcd, agent: &str) -> String {
 
 /// How often regions of a scenario were taken out of the answers.
 fn false_flips(daemon: &Daemon, scenario: &str) -> f64 {
-    let (metrics, prefix) = (daemon.metrics(), format!("pointsman_flips_total{{region=\"{scenario}"));
+    let metrics = daemon.metrics();
+    let prefix = format!("pointsman_flips_total{{region=\"{scenario}");
     let is_loss = |line: &&str| line.contains("to=\"unreachable\"") || line.contains("to=\"no_quorum\"");
     let lines = metrics.lines().filter(|line| line.starts_with(&prefix)).filter(is_loss);
     lines.fold(0.0, |sum, line| sum + line.rsplit(' ').next().unwrap().parse::<f64>().unwrap())

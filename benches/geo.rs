@@ -30,7 +30,9 @@ fn main() {
     let before = pss();
     let bytes = database();
     println!("a database of {:.0} MB", bytes.len() as f64 / 1e6);
-    let (mut read, mut laid, mut classed) = (Duration::MAX, Duration::MAX, Duration::MAX);
+    let mut read = Duration::MAX;
+    let mut laid = Duration::MAX;
+    let mut classed = Duration::MAX;
     let mut kept = None;
     for _ in 0..rounds {
         drop(kept.take());

@@ -214,14 +214,15 @@ impl Watched {
 
     /// Measures, in a thread, from now until clients are sent to the other region.
     fn measure(&self, net: &Net, loss: Loss) -> std::thread::JoinHandle<Times> {
-        let (server, promised) = (self.daemon.dns(), self.promised(loss).as_secs_f64());
+        let server = self.daemon.dns();
+        let promised = self.promised(loss).as_secs_f64();
         let config = common::config(&std::fs::read_to_string(self.daemon.config()).unwrap());
         let start: Instant = now();
         net.within(self.host, async move {
             let group = config.groups.values().next().unwrap();
             let cluster = config.clusters[group.cluster].clone();
-            let (survivor, time_to_truth) =
-                (Group { members: group.members[..1].to_vec(), ..*group }, cluster.time_to_truth);
+            let survivor = Group { members: group.members[..1].to_vec(), ..*group };
+            let time_to_truth = cluster.time_to_truth;
             let noticing = tokio::spawn(async move {
                 let net = pointsman_io::Net::new();
                 while !reports_loss(

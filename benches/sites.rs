@@ -112,7 +112,9 @@ fn connections(sites: usize, report: usize) -> (f64, f64) {
     let begins = Arc::new(Barrier::new(sites + 1));
     let mut tasks = JoinSet::new();
     for site in 0..sites {
-        let (name, begins, options) = (format!("c{site}"), Arc::clone(&begins), options.clone());
+        let name = format!("c{site}");
+        let begins = Arc::clone(&begins);
+        let options = options.clone();
         let task = async move {
             let mut store = SharedStore::connect(
                 options,
@@ -134,7 +136,8 @@ fn connections(sites: usize, report: usize) -> (f64, f64) {
     }
     runtime.block_on(async {
         begins.wait().await;
-        let (before, began) = (world.sent(), Instant::now());
+        let before = world.sent();
+        let began = Instant::now();
         // The connections stay until all are done.
         let _stores = tasks.join_all().await;
         (began.elapsed().as_secs_f64(), world.sent() - before)
@@ -178,8 +181,8 @@ impl World {
         let up = format!("{{layers: {{reach: [{{tcp: {{address: \"127.0.0.1:{}\"}}}}]}}}}", ports[0]);
         let others: String = (2..size.regions).map(|n| format!("  r{n}: {up}\n")).collect();
         let more = (1..size.services).map(|n| {
-            let (first, second) =
-                (if n % 10 == 0 { "eu" } else { "us" }, format!("r{}", 2 + n % (size.regions - 2)));
+            let first = if n % 10 == 0 { "eu" } else { "us" };
+            let second = format!("r{}", 2 + n % (size.regions - 2));
             format!(
                 "  a{n}: {{names: [a{n}.gtm.example.com], policy: {{failover: [{first}, {second}]}}, \
                  answers: {{{first}: {{a: [192.0.2.3]}}, {second}: {{a: [192.0.2.4]}}}}}}\n"
@@ -260,7 +263,8 @@ store: {{embedded: {{path: SITE}}, etcd: {{endpoints: [{}], lease: {}s}}}}
     /// Runs `act`, and returns a description of the load on etcd together with the result of `act`.
     fn cost(&mut self, act: impl FnOnce(&mut Self) -> f64) -> (String, f64) {
         std::thread::sleep(SETTLES);
-        let (revision, sent) = (self.revision(), self.sent());
+        let revision = self.revision();
+        let sent = self.sent();
         let result = act(self);
         std::thread::sleep(SETTLES);
         (format!("{} writes, {:.1} MB sent", self.revision() - revision, self.sent() - sent), result)

@@ -87,15 +87,17 @@ impl Drop for Home {
 /// Runs a command; returns its CPU time in seconds and its peak memory in MB.
 fn measure(home: &Path, command: &str) -> (f64, f64) {
     let log = home.join("log");
+    let compared: &[&str] = if command == "diff" { &["pointsman.yaml", "new.yaml"] } else { &[] };
     let mut child = Command::new(BINARY)
         .args([command, "--config"])
         .arg(home.join("pointsman.yaml"))
-        .args(["pointsman.yaml", "new.yaml"].map(|file| home.join(file)).iter().filter(|_| command == "diff"))
+        .args(compared.iter().map(|file| home.join(file)))
         .stdout(Stdio::null())
         .stderr(fs::File::create(&log).unwrap())
         .spawn()
         .unwrap();
-    let (mut ticks, mut memory) = (0, 0.0_f64);
+    let mut ticks = 0;
+    let mut memory = 0.0_f64;
     let of = |file: &str| fs::read_to_string(format!("/proc/{}/{file}", child.id())).unwrap_or_default();
     loop {
         if let Some(used) = used(&of("stat")).filter(|used| *used > 0) {
@@ -174,7 +176,9 @@ fn own_checks(home: &Path, size: usize) {
 }
 
 fn regions(home: &Path, size: usize) {
-    let (mut regions, mut answers, mut policy) = (String::new(), String::new(), Vec::new());
+    let mut regions = String::new();
+    let mut answers = String::new();
+    let mut policy = Vec::new();
     for nth in 0..size {
         let _ = writeln!(regions, "  r{nth}: {{layers: {{reach: [{{tcp: \"127.0.1.{}:80\"}}]}}}}", nth + 1);
         let _ = writeln!(answers, "      r{nth}: [192.0.2.{}]", nth + 1);
@@ -227,8 +231,8 @@ fn networks(home: &Path, size: usize) {
 
 /// Every second /24, each with random times for five regions.
 fn latency(home: &Path, size: usize) {
-    let (mut map, mut rng) =
-        ("pointsman-latency-map 1\nbuilt 2026-03-01T04:00:00Z\n".to_owned(), fastrand::Rng::with_seed(1));
+    let mut map = "pointsman-latency-map 1\nbuilt 2026-03-01T04:00:00Z\n".to_owned();
+    let mut rng = fastrand::Rng::with_seed(1);
     let mut names = ["eu-west", "eu-north", "us-east", "us-west", "ap-south"];
     let each = |text: fn(usize, &str) -> String| {
         names.iter().enumerate().map(|(nth, name)| text(nth, name)).collect::<Vec<_>>().join(", ")

@@ -99,7 +99,8 @@ fn median(mut numbers: Vec<f64>) -> f64 {
 /// Nanoseconds for each query, from many client networks.
 fn query_cost(table: &Table) -> f64 {
     let query = ask_by_edns(1, &Name::parse("s0.example.com").expect("it is a name"), RecordType::A, None);
-    let (mut worker, mut out) = (WorkerState::new(fastrand::Rng::with_seed(1), 0), [0; 512]);
+    let mut worker = WorkerState::new(fastrand::Rng::with_seed(1), 0);
+    let mut out = [0; 512];
     let started = Instant::now();
     for nth in 0..QUERIES {
         let asker = Asker { client: Ipv4Addr::from_bits(nth << 8).into(), transport: Transport::Udp };

@@ -106,7 +106,8 @@ fn million_records(rounds: usize) {
 fn ten_thousand_services(rounds: usize) {
     let mut text = zoo::CONFIG.split("services:").next().unwrap_or_default().to_owned() + "services:\n";
     for n in 0..SERVICES {
-        let (high, low) = (n >> 8, n & 255);
+        let high = n >> 8;
+        let low = n & 255;
         let _ = writeln!(
             text,
             "  s{n}: {{names: [s{n}.example.com], policy: {{failover: [eu, us]}}, answers: {{eu: {{a: [10.0.{high}.{low}], \
@@ -163,7 +164,8 @@ fn a_region_fails(rounds: usize, policy: &str, signed: bool) {
         layers(2)
     );
     for n in 0..SERVICES {
-        let (high, low) = (n >> 8, n & 255);
+        let high = n >> 8;
+        let low = n & 255;
         let _ = writeln!(
             text,
             "  s{n}: {{names: [s{n}.example.com], policy: {{{policy}}}, answers: {{eu: {{a: [10.0.{high}.{low}], \
@@ -219,9 +221,10 @@ fn load(text: &str, signed: bool) -> (Arc<Setup>, Option<Arc<pointsman_table::Si
 }
 
 fn finds(check: CheckId, fails: bool) -> Sample {
-    let finding = match fails {
-        true => Finding::Fail("connection refused".to_owned()),
-        false => Finding::Pass("connected".to_owned()),
+    let finding = if fails {
+        Finding::Fail("connection refused".to_owned())
+    } else {
+        Finding::Pass("connected".to_owned())
     };
     Sample { check, finding, took: Duration::ZERO, heard: true, dated: false, replied: false }
 }

@@ -306,7 +306,8 @@ fn table(counts_answers: bool) -> Table {
     let mut zone = zoo::ZONE.to_owned();
     let mut text = zoo::CONFIG.split("services:").next().unwrap_or_default().to_owned() + "services:\n";
     for n in 0..NAMES {
-        let (high, low) = (n >> 8, n & 255);
+        let high = n >> 8;
+        let low = n & 255;
         let _ = writeln!(zone, "plain{n} A 10.2.{high}.{low}");
         let _ = writeln!(
             text,

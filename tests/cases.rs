@@ -46,9 +46,10 @@ fn case(file: &Path) -> Result<(), Failed> {
     if std::env::var_os("POINTSMAN_BLESS").is_some() {
         return bless(file, &text, &trace);
     }
-    match trace.trim_end() == scenario.expect.trim_end() {
-        true => Ok(()),
-        false => Err(difference(&scenario.expect, &trace).into()),
+    if trace.trim_end() == scenario.expect.trim_end() {
+        Ok(())
+    } else {
+        Err(difference(&scenario.expect, &trace).into())
     }
 }
 
@@ -61,7 +62,8 @@ fn bless(file: &Path, text: &str, trace: &str) -> Result<(), Failed> {
 
 /// Shows the expected and the actual trace side by side, from the first line that differs.
 fn difference(expected: &str, found: &str) -> String {
-    let (expected, found): (Vec<_>, Vec<_>) = (expected.lines().collect(), found.lines().collect());
+    let expected: Vec<_> = expected.lines().collect();
+    let found: Vec<_> = found.lines().collect();
     let same = expected.iter().zip(&found).take_while(|(a, b)| a.trim_end() == b.trim_end()).count();
     let mut out = format!("the first {same} lines are as expected; then\n");
     for line in expected.iter().skip(same).take(12) {

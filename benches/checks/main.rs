@@ -59,14 +59,16 @@ fn tcp(target: &Target, checker: Checker, owners: &str, rounds: usize) {
     let interval = Duration::from_secs(TCP_INTERVAL.into());
     // Wait out the first round, in which all checks begin at once and reach their first verdicts.
     std::thread::sleep(interval * 2);
-    let (mut shares, mut made) = (Vec::new(), Vec::new());
+    let mut shares = Vec::new();
+    let mut made = Vec::new();
     for _ in 0..rounds {
         let before = (cpu_ns(&checker.processes()), target.counts()[SILENT]);
         std::thread::sleep(interval);
         shares.push((cpu_ns(&checker.processes()) - before.0) as f64 / interval.as_nanos() as f64 * 100.0);
         made.push((target.counts()[SILENT] - before.1) as f64);
     }
-    let ((share, wide), (made, _)) = (spread(shares), spread(made));
+    let (share, wide) = spread(shares);
+    let (made, _) = spread(made);
     let memory = pss(&checker.processes()) as f64 / 1e6;
     println!("\n## {TCP_CHECKS} TCP checks in {owners} every {interval:?} ({rounds} rounds)\n");
     println!("{share:.1} ± {wide:.1} % of a core, {memory:.0} MB, {made:.0} connections in each round");
@@ -94,9 +96,11 @@ fn http(target: &Target, rounds: usize, leg: Duration) {
     for _ in 0..rounds {
         // All servers at the same time, so that disturbances by the target and the machine affect all of them.
         let spent = || checkers.iter().map(|checker| cpu_ns(&checker.processes())).collect::<Vec<_>>();
-        let (cpu, made) = (spent(), target.counts());
+        let cpu = spent();
+        let made = target.counts();
         std::thread::sleep(leg);
-        let (cpu_after, made_after) = (spent(), target.counts());
+        let cpu_after = spent();
+        let made_after = target.counts();
         for (which, costs) in rounds_of.iter_mut().enumerate() {
             let checks = (made_after[which] - made[which]) as f64;
             costs.push(((cpu_after[which] - cpu[which]) as f64 / checks / 1e3, checks / leg.as_secs_f64()));

@@ -96,7 +96,8 @@ impl Daemon {
     }
 
     pub fn until_answer(&mut self, host: &str, address: Ipv4Addr) {
-        let (socket, began) = (self.socket(), Instant::now());
+        let socket = self.socket();
+        let began = Instant::now();
         let mut reply = [0; 512];
         // The query has no EDNS, so the address ends the reply.
         while !(socket.send(&query(host)).and_then(|_| socket.recv(&mut reply)))
@@ -111,7 +112,8 @@ impl Daemon {
     /// Asks for `s0` from 100 sockets, one query in flight on each. Returns the number of answers.
     pub fn load(&self, time: Duration) -> u64 {
         let sockets: Vec<_> = (0..100).map(|_| self.socket()).collect();
-        let (query, began) = (query("s0"), Instant::now());
+        let query = query("s0");
+        let began = Instant::now();
         let mut answers = 0;
         while began.elapsed() < time {
             for socket in &sockets {

@@ -68,7 +68,8 @@ fn moved(
 fn with_unbound(lead: Duration) -> Vec<Attempt> {
     let followed = Followed::start(Setup::default());
     let unbound = Unbound::start("gtm.example.com", followed.site.daemon.dns());
-    let (resolver, port) = (unbound.address, followed.fra.port);
+    let resolver = unbound.address;
+    let port = followed.fra.port;
     moved(&followed, lead, || {
         let address = client::addresses(resolver, SHOP).pop().ok_or("no address")?;
         query(&format!("host={address} port={port} user=app password=apples dbname=postgres"), INSERT)

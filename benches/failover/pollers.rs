@@ -14,10 +14,13 @@ pub fn run(rounds: usize) {
     let listen = "listen: {dns: ['<dns>'], serving: '<serving>', control: control.sock}";
     site.configure(&format!("{listen}\nservices:{}\n", site.shop_with(&["publish: both"])));
     site.start();
-    let (dns, listener) = (site.address("dns"), site.address("serving").to_string());
+    let dns = site.address("dns");
+    let listener = site.address("serving").to_string();
     let queries = || paced(200, || assert!(!client::addresses(dns, SHOP).is_empty()));
     let poll = || assert_eq!(http::request(&listener, "GET", "/v1/serving/shop/eu", "", "").unwrap().0, 200);
-    let (mut alone, mut polled, mut polls) = (Vec::new(), Vec::new(), Vec::new());
+    let mut alone = Vec::new();
+    let mut polled = Vec::new();
+    let mut polls = Vec::new();
     for _ in 0..rounds {
         alone.extend(queries());
         scope(|scope| {
@@ -40,7 +43,8 @@ pub fn run(rounds: usize) {
 
 /// The durations of the requests of one phase. There are fewer if the rate cannot be kept.
 fn paced(per_second: u32, request: impl Fn()) -> Vec<Duration> {
-    let (start, interval) = (now(), Duration::from_secs(1) / per_second);
+    let start = now();
+    let interval = Duration::from_secs(1) / per_second;
     let each = (0..).take_while(|_| now() - start < PHASE).map(|nth| {
         sleep((start + interval.mul_f64(f64::from(nth) + fastrand::f64())) - now());
         let began = now();

@@ -175,7 +175,10 @@ fn write_until_moved(resolver: SocketAddr, servers: &[(String, String); 2]) -> (
             resolved.get_or_insert_with(Timestamp::now);
         }
         query(&format!("{} user=app password=apples dbname=postgres", servers[server].1), INSERT).ok()?;
-        Some((resolved.filter(|_| server == 1)?, Timestamp::now()))
+        if server != 1 {
+            return None;
+        }
+        Some((resolved?, Timestamp::now()))
     })
 }
 

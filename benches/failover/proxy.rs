@@ -39,7 +39,8 @@ fn without_pointsman(recipe: String) -> String {
 fn one_death(lead: Duration) -> [f64; 3] {
     let port = ports::free();
     let server = |last| WebServer::start(&Host::loopback(last), &[(port, "")], "");
-    let (mut west, _east) = (server(1), server(2));
+    let mut west = server(1);
+    let _east = server(2);
     let servers = [1, 2].map(|last| SocketAddr::from(([127, 0, 0, last], port)));
     let mut site = Deployment::new("proxy", &["eu-west", "us-east"]).with_port("agent");
     site.configure(&format!(

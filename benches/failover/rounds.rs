@@ -19,6 +19,7 @@ pub fn random_point(interval: Duration, round: usize, rounds: usize) -> Duration
 /// Prints the median, the least and the most of these seconds.
 pub fn print_row(name: &str, mut times: Vec<f64>) {
     times.sort_by(f64::total_cmp);
-    let (least, most) = (times[0], times[times.len() - 1]);
+    let least = times[0];
+    let most = times[times.len() - 1];
     println!("| {name} | {:.2} s | {least:.2} s | {most:.2} s |", median(times).unwrap().0);
 }

@@ -87,7 +87,9 @@ workflows: [{{file: failover.yaml}}, {{file: rejoin.yaml, when: [{returns}]}}]
             REGIONS.iter().all(|region| daemon.health(region) == "healthy")
                 && daemon.get("/v1/status")["disarmed"].is_null()
         });
-        let (from, to, began) = (REGIONS[round % 2], REGIONS[1 - round % 2], now());
+        let from = REGIONS[round % 2];
+        let to = REGIONS[1 - round % 2];
+        let began = now();
         let output =
             daemon.cli(&["workflow", "run", "failover", "--from", from, "--to", to, "--reason", "bench"]);
         assert!(output.succeeded(), "{output}");

@@ -113,7 +113,8 @@ pub fn run(args: &[String]) {
         let words = if death == "refused" { "refuses" } else { "falls silent" };
         let compared = match servers.iter().position(|server| server.name == POWERDNS) {
             Some(peer) => {
-                let (own, peer) = (of(&took[0]).0, of(&took[peer]).0);
+                let own = of(&took[0]).0;
+                let peer = of(&took[peer]).0;
                 format!("{:.2} | {:+.2} s", own / peer, own - peer)
             }
             None => "|".to_owned(),
@@ -309,7 +310,8 @@ impl Server {
                 let mut regions = String::new();
                 let mut services = String::new();
                 for n in 0..NAMES {
-                    let (first, other) = (address(FIRST, n), address(OTHER, n));
+                    let first = address(FIRST, n);
+                    let other = address(OTHER, n);
                     for (region, address) in [(format!("first{n}"), &first), (format!("other{n}"), &other)] {
                         let _ = writeln!(
                             regions,
@@ -335,9 +337,11 @@ impl Server {
 
     fn gdnsd(port: u16) -> Option<Self> {
         Self::start("gdnsd", "/usr/sbin/gdnsd", &["-c", "DIRECTORY", "start"], |at, place| {
-            let (mut resources, mut names) = (String::new(), String::new());
+            let mut resources = String::new();
+            let mut names = String::new();
             for n in 0..NAMES {
-                let (first, other) = (address(FIRST, n), address(OTHER, n));
+                let first = address(FIRST, n);
+                let other = address(OTHER, n);
                 let _ = writeln!(
                     resources,
                     "r{n} => {{ service_types => web, primary => {first}, secondary => {other} }}"
@@ -364,7 +368,8 @@ impl Server {
         Self::start(POWERDNS, "/usr/sbin/pdns_server", &["--config-dir=DIRECTORY"], |at, place| {
             let mut names = String::new();
             for n in 0..NAMES {
-                let (first, other) = (address(FIRST, n), address(OTHER, n));
+                let first = address(FIRST, n);
+                let other = address(OTHER, n);
                 let _ = writeln!(
                     names,
                     "www{n} 5 LUA A \"ifurlup('http://www.example.com:{port}/', {{{{'{first}'}}, {{'{other}'}}}}, {{timeout={TIMEOUT}}})\""

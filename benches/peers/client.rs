@@ -114,10 +114,13 @@ fn flood(server: SocketAddr, queries: &Queries, pace: Pace) -> Load {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     socket.connect(server).unwrap();
     socket.set_nonblocking(true).unwrap();
-    let (mut in_flight, mut answered, mut lost) = (0, 0, 0);
+    let mut in_flight = 0;
+    let mut answered = 0;
+    let mut lost = 0;
     let mut messages = queries.messages.iter().cycle();
     let mut buffer = [0; 4096];
-    let (began, mut heard) = (Instant::now(), Instant::now());
+    let began = Instant::now();
+    let mut heard = Instant::now();
     while began.elapsed() < pace.leg {
         while in_flight < pace.window && socket.send(messages.next().expect("endless")).is_ok() {
             in_flight += 1;
@@ -194,7 +197,8 @@ pub fn steady(
     let gap = Duration::from_secs(1) / per_second;
     let mut due_of = vec![None; IDS];
     let mut micros: Vec<_> = (0..seconds).map(|_| Vec::with_capacity(per_second as usize)).collect();
-    let (mut sent, mut buffer) = (0, [0; 4096]);
+    let mut sent = 0;
+    let mut buffer = [0; 4096];
     let began = Instant::now();
     let mut second = 0;
     let mut message = Vec::new();

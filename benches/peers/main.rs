@@ -246,7 +246,9 @@ fn latency(options: &Options) {
     println!("| server | p50 | p99 | p99.9 | lost | its p50 to pointsman's | p99 | p99.9 |");
     println!("|---|---|---|---|---|---|---|---|");
     let mut seen: Vec<Vec<Latencies>> = servers.iter().map(|_| Vec::new()).collect();
-    let (mut swapping, mut ratios, mut pairs) = (Vec::new(), Vec::new(), 0);
+    let mut swapping = Vec::new();
+    let mut ratios = Vec::new();
+    let mut pairs = 0;
     for round in 0..=options.rounds {
         for nth in 0..servers.len() {
             let which = (nth + round) % servers.len();
@@ -257,7 +259,8 @@ fn latency(options: &Options) {
                 // Swap the odd and even seconds from round to round, so that no periodic load on the machine
                 // favours either.
                 let is_busy = |second: u32| (second as usize + round) % 2 == 1;
-                let (mut turn, mut marks) = (0, vec![stolen()]);
+                let mut turn = 0;
+                let mut marks = vec![stolen()];
                 let all = client::steady(address, &queries, per_second, seconds * 2, |second| {
                     marks.push(stolen());
                     if is_busy(second) {

@@ -36,10 +36,7 @@ fn main() {
     let signings =
         [(false, "--signed"), (true, "--unsigned")].into_iter().filter(|(_, skipped_by)| !has(skipped_by));
     let signings: Vec<bool> = signings.map(|(signed, _)| signed).collect();
-    match has("--cost") {
-        true => costs(&sizes, &signings),
-        false => rates(&sizes, &signings),
-    }
+    if has("--cost") { costs(&sizes, &signings) } else { rates(&sizes, &signings) }
 }
 
 fn add(update: Update) -> Update {
@@ -50,7 +47,8 @@ fn add(update: Update) -> Update {
 fn round(server: &Server, clients: usize) -> (f64, Vec<f64>) {
     let began = Instant::now();
     let client = || {
-        let (mut client, mut latencies) = (server.client(), Vec::new());
+        let mut client = server.client();
+        let mut latencies = Vec::new();
         while began.elapsed() < ROUND {
             let sent = Instant::now();
             assert_eq!(client.send(&add(Update::of(ZONE))), Rcode::NOERROR, "{:?}", server.product);
@@ -88,7 +86,8 @@ fn rates(sizes: &[usize], signings: &[bool]) {
             });
             let ratios = rounds.iter().map(|[ours, bind, knot]| ours.0 / bind.0.max(knot.0));
             let (ratio, range) = median(ratios).unwrap();
-            let (cells, signed) = (cells.join(" | "), if signed { "yes" } else { "no" });
+            let cells = cells.join(" | ");
+            let signed = if signed { "yes" } else { "no" };
             println!(
                 "| {records} | {signed} | {clients} | {cells} | {ratio:.2} ({:.2}–{:.2}) |",
                 range.start(),
@@ -120,7 +119,8 @@ fn costs(sizes: &[usize], signings: &[bool]) {
                 );
             }
             let rounds = (0..3).map(|_| {
-                let (cpu, written) = (cpu_ns(&[server.pid()]), server.written());
+                let cpu = cpu_ns(&[server.pid()]);
+                let written = server.written();
                 let (rate, latencies) = round(&server, 1);
                 let each = |total: u64| total as f64 / latencies.len() as f64;
                 [
@@ -132,7 +132,8 @@ fn costs(sizes: &[usize], signings: &[bool]) {
             let rounds: Vec<[f64; 3]> = rounds.collect();
             let [cpu, written, latency] =
                 [0, 1, 2].map(|nth| median(rounds.iter().map(|round| round[nth])).unwrap().0);
-            let (memory, signed) = (pss(&[server.pid()]) / 1_000_000, if signed { "yes" } else { "no" });
+            let memory = pss(&[server.pid()]) / 1_000_000;
+            let signed = if signed { "yes" } else { "no" };
             println!(
                 "| {label} | {signed} | {cpu:.0} µs | {written:.0} kB | {latency:.2} ms | {memory} MB |"
             );

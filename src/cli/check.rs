@@ -24,9 +24,10 @@ const ANY_SERVICE: &str = "SERVICE";
 pub(super) fn run(common: &Common, arguments: &CheckArguments) -> Done {
     let CheckArguments { ref file, secrets, resolve, all_services, fail_on } = *arguments;
     let file = file.as_ref().unwrap_or(&common.config);
-    let loaded = match secrets {
-        true => sys::load(file).map(|(setup, warnings)| (vec![setup], warnings)),
-        false => check_sites::load(&sys::ConfigFile::read(file)?, common.site.as_deref()),
+    let loaded = if secrets {
+        sys::load(file).map(|(setup, warnings)| (vec![setup], warnings))
+    } else {
+        check_sites::load(&sys::ConfigFile::read(file)?, common.site.as_deref())
     };
     let (setups, warnings) = match loaded {
         Ok(loaded) => loaded,
@@ -53,7 +54,14 @@ pub(super) fn run(common: &Common, arguments: &CheckArguments) -> Done {
     match common.output {
         Output::Json => print_json(&promotion::with_waits(setup, &guarantees)),
         Output::Text => {
-            print(&report(&file.display().to_string(), &setups, &guarantees, secrets, resolved, all_services))
+            print(&report(
+                &file.display().to_string(),
+                &setups,
+                &guarantees,
+                secrets,
+                resolved,
+                all_services,
+            ));
         }
     }
     Ok(())
@@ -163,9 +171,10 @@ fn report(
         out.push_str(&format!("{key} is not on this machine, so its certificate was not checked\n"));
     }
     if !config.secrets.is_empty() {
-        let description = match secrets_read {
-            true => "can be read by the current user",
-            false => "named, and not read: `check --secrets` reads them",
+        let description = if secrets_read {
+            "can be read by the current user"
+        } else {
+            "named, and not read: `check --secrets` reads them"
         };
         out.push_str(&format!("{} {description}\n", count(config.secrets.len(), "secret")));
     }
@@ -194,9 +203,10 @@ fn report(
     out.push_str(&capacity(setup));
     for (id, cluster) in config.clusters.iter() {
         if let Some(failover) = cluster.kind.failover() {
-            let description = match cluster.kind.is_spanning_patroni() {
-                true => "a workflow waits until Patroni has replaced it".to_owned(),
-                false => promotion::describe_unreachable_writer(&failover),
+            let description = if cluster.kind.is_spanning_patroni() {
+                "a workflow waits until Patroni has replaced it".to_owned()
+            } else {
+                promotion::describe_unreachable_writer(&failover)
             };
             out.push_str(&format!(
                 "  {}: if the old writer cannot be reached, {description}\n",
@@ -206,7 +216,8 @@ fn report(
     }
     for (id, cluster) in config.clusters.iter() {
         if cluster.kind.is_experimental() {
-            let (name, system) = (config.clusters.name(id), cluster.kind.profile().name);
+            let name = config.clusters.name(id);
+            let system = cluster.kind.profile().name;
             out.push_str(&format!(
                 "  {name}: `{system}` is experimental: it was never tested against the real system\n"
             ));
@@ -234,14 +245,20 @@ fn sites(setup: &Setup) -> String {
         }
     }
     let mut out = String::new();
-    for (region, workflows) in workflows.into_iter().filter(|_| config.sites.len() > 1) {
-        let (name, workflows) = (config.regions.name(region), listed(&Vec::from_iter(workflows)));
-        let spare = match spare_sites(config, region) {
-            None => "too few sites are outside it, so an operator must start it".to_owned(),
-            Some(0) => "it can lose no site outside that region".to_owned(),
-            Some(spare) => format!("it can lose {spare} of the sites outside that region"),
-        };
-        out.push_str(&format!("  {workflows}, for {name}: {} sites must agree; {spare}\n", config.evidence));
+    if config.sites.len() > 1 {
+        for (region, workflows) in workflows {
+            let name = config.regions.name(region);
+            let workflows = listed(&Vec::from_iter(workflows));
+            let spare = match spare_sites(config, region) {
+                None => "too few sites are outside it, so an operator must start it".to_owned(),
+                Some(0) => "it can lose no site outside that region".to_owned(),
+                Some(spare) => format!("it can lose {spare} of the sites outside that region"),
+            };
+            out.push_str(&format!(
+                "  {workflows}, for {name}: {} sites must agree; {spare}\n",
+                config.evidence
+            ));
+        }
     }
     out.push_str(&match etcd.retain_history {
         Some(retain) => format!(
@@ -268,17 +285,19 @@ fn orders(config: &Config) -> String {
     let differ = cooldowns.len() > 1;
     for ((cooldown, is_own), files) in cooldowns {
         let exception = if is_own { "" } else { ", except after a planned move" };
-        let by = match differ {
-            true => format!("{}: ", files.into_iter().collect::<Vec<_>>().join(", ")),
-            false => String::new(),
+        let by = if differ {
+            format!("{}: ", files.into_iter().collect::<Vec<_>>().join(", "))
+        } else {
+            String::new()
         };
-        out.push_str(&match cooldown.is_zero() {
-            true => format!("  {by}workflows may move back automatically at any time (`cooldown: 0s`)\n"),
-            false => format!(
+        out.push_str(&if cooldown.is_zero() {
+format!("  {by}workflows may move back automatically at any time (`cooldown: 0s`)\n")
+} else {
+format!(
                 "  {by}moving back to a region that was left less than {} ago needs an operator (`cooldown`){exception}\n",
                 show_span(cooldown)
-            ),
-        });
+            )
+});
     }
     if config.services.values().any(|service| service.switched_by == SwitchedBy::Workflow) {
         out.push_str("  `dial`, `workflow run` and `approve` are refused to a region that is not fit, or to a standby: `--even-if-unfit` and `--even-if-standby` override that\n");
@@ -358,7 +377,7 @@ fn bounds(setup: &Setup, guarantee: &Guarantee, name: &str) -> String {
     );
     match guarantee.switched_by {
         SwitchedBy::Health => {
-            line("the last client has left within", rounded_up_span(guarantee.staleness_max), "")
+            line("the last client has left within", rounded_up_span(guarantee.staleness_max), "");
         }
         SwitchedBy::Workflow => line(
             "the last client has left within",

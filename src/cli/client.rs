@@ -163,9 +163,10 @@ fn deliver(
             "`--server` and `--control` both name a daemon: leave one out, or unset its variable".to_owned(),
         ));
     }
-    let answered = match common.remote.is_used() {
-        true => runtime.block_on(remote::send(&common.remote, &request, timeout)),
-        false => runtime.block_on(send(&socket(common)?, request, timeout)),
+    let answered = if common.remote.is_used() {
+        runtime.block_on(remote::send(&common.remote, &request, timeout))
+    } else {
+        runtime.block_on(send(&socket(common)?, request, timeout))
     };
     match answered {
         Ok((StatusCode::NOT_FOUND, answer)) if is_unknown_route(&answer) => Err(too_old()),

@@ -77,7 +77,8 @@ pub(super) fn run(common: &Common, command: &ConvertCommand) -> Done {
     } else {
         format!("; {} left out, see above", count(left_out, "name"))
     };
-    let (zones, services) = (count(zones, "zone"), count(services, "service"));
+    let zones = count(zones, "zone");
+    let services = count(services, "service");
     print_message(common.output, &format!("{}: {zones}, {services}{gone}", config.display()));
     Ok(())
 }

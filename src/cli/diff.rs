@@ -84,13 +84,13 @@ fn of_files(old: &ConfigFile, new: &ConfigFile, only: Option<&str>) -> Result<Ve
     // Large zones take long to load, and sites without overrides have the same result.
     let mut plain = is_plain(&first).then(|| groups[0].report.clone());
     for site in after.listed.iter().filter(|site| only.is_none() && **site != first) {
-        let report = match plain.clone().filter(|_| is_plain(site)) {
-            Some(report) => report,
+        let report = match plain.clone() {
+            Some(report) if is_plain(site) => report,
             None if !before.listed.contains(site) => match new.analyse(Some(site)) {
                 Ok(_) => continue,
                 Err(errors) => Report::invalid(&errors),
             },
-            None => match old.analyse(Some(site)) {
+            _ => match old.analyse(Some(site)) {
                 Ok(served) => {
                     compare(Some(site), &served).map_or_else(|it| Report::invalid(&it), |it| it.report)
                 }

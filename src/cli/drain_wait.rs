@@ -68,8 +68,10 @@ pub(super) fn run(common: &Common, region: &str, answer: &str, percent: f64, tim
     let mut last_drained = began;
     let mut printed: Option<(bool, Mono)> = None;
     loop {
-        let (fetched, now) = (fetch(common, region), Clock.mono());
-        let (progress, waited) = (describe(&fetched), now.since(began));
+        let fetched = fetch(common, region);
+        let now = Clock.mono();
+        let progress = describe(&fetched);
+        let waited = now.since(began);
         let left = fetched.as_ref().ok().and_then(percent_left);
         match &fetched {
             Ok(load) if left.is_some_and(|left| left >= percent) => {

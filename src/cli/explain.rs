@@ -24,7 +24,9 @@ pub(super) fn run(common: &Common, name: &str, client: Option<Prefix>) -> Done {
         return Ok(());
     }
     if service.regions.is_empty() {
-        let (name, ttl, rule) = (text::both_ways(&service.name), service.ttl, &service.rule);
+        let name = text::both_ways(&service.name);
+        let ttl = service.ttl;
+        let rule = &service.rule;
         let targets = aliases(&service.aliases, Clock.now().wall, true);
         print(&format!("{name} is answered with TTL {ttl} s: {rule}\n\n{targets}"));
         return Ok(());
@@ -87,9 +89,10 @@ pub(super) fn run(common: &Common, name: &str, client: Option<Prefix>) -> Done {
                 .collect()
         })
         .collect();
-    let headers: &[&str] = match service.regions.iter().any(|reason| reason.grade.is_some()) {
-        true => &["REGION", "ANSWERED", "GRADE", "WHY"],
-        false => &["REGION", "ANSWERED", "WHY"],
+    let headers: &[&str] = if service.regions.iter().any(|reason| reason.grade.is_some()) {
+        &["REGION", "ANSWERED", "GRADE", "WHY"]
+    } else {
+        &["REGION", "ANSWERED", "WHY"]
     };
     out.push_str(&table(headers, &rows));
     for pool in &service.pools {

@@ -34,7 +34,8 @@ pub(super) fn run(common: &Common, name: &str, client: Option<Prefix>, at: When)
 }
 
 fn text(name: &str, view: &PastView) -> String {
-    let (site, at) = (&view.site, precise(view.at));
+    let site = &view.site;
+    let at = precise(view.at);
     match (&view.answer, &view.gap) {
         (Some(answer), _) => format!("at {at}, {site} answered {}", describe(answer)),
         (None, Some(gap)) => {
@@ -63,7 +64,7 @@ fn describe(answer: &PastAnswer) -> String {
         match clients {
             Clients::All | Clients::Asked => {}
             Clients::Unlocated => {
-                line("clients", "of unknown location, and those that the policy treated alike")
+                line("clients", "of unknown location, and those that the policy treated alike");
             }
             Clients::Located => line("clients", "in other locations"),
         }

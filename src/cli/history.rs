@@ -44,7 +44,8 @@ fn text(history: &History) -> String {
         if history.entries.is_empty() { "no entries match\n".to_owned() } else { entries(&history.entries) };
     out.push('\n');
     if history.omitted > 0 {
-        let (shown, all) = (history.entries.len(), history.entries.len() + history.omitted);
+        let shown = history.entries.len();
+        let all = history.entries.len() + history.omitted;
         let _ = writeln!(out, "these are the newest {shown} of {all} entries; raise --limit, or use --until");
     }
     let _ = match history.recorded_from.map(precise) {

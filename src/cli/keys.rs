@@ -176,9 +176,10 @@ impl KeyContext {
                 let tag = directory.generate(ring, dnssec.policy.algorithm, role, self.now)?;
                 made.push(format!("{role} {tag}"));
             }
-            match made.is_empty() {
-                true => Err("it already has its keys; `pointsman keys roll` replaces one".to_owned()),
-                false => Ok(format!("has new keys: {}", made.join(", "))),
+            if made.is_empty() {
+                Err("it already has its keys; `pointsman keys roll` replaces one".to_owned())
+            } else {
+                Ok(format!("has new keys: {}", made.join(", ")))
             }
         })
     }
@@ -305,7 +306,7 @@ pub(super) fn show_zones(zones: &[ZoneKeysView], now: Timestamp, with_parent: bo
         match (zone.unsign, zone.unsigned_from) {
             (None, _) => {}
             (Some(_), None) => {
-                out.push_str(&format!("{} goes unsigned once its DS is gone at the parent\n", zone.zone))
+                out.push_str(&format!("{} goes unsigned once its DS is gone at the parent\n", zone.zone));
             }
             (Some(_), Some(from)) => {
                 out.push_str(&format!("{} may go unsigned from {} on\n", zone.zone, shown(from)));
@@ -332,15 +333,15 @@ fn parent(view: &ParentView, now: Timestamp) -> String {
 
 fn waits(zone: &ZoneKeysView, key: &KeyView, now: Timestamp) -> String {
     let Some(wait) = key.waits else { return "-".to_owned() };
-    let until = wait.until.map_or(String::new(), |until| match until <= now {
-        true => ": due".to_owned(),
-        false => format!(" until {}", shown(until)),
+    let until = wait.until.map_or(String::new(), |until| {
+        if until <= now { ": due".to_owned() } else { format!(" until {}", shown(until)) }
     });
     match wait.what {
         WaitFor::Service => "every site to serve it".to_owned(),
         WaitFor::Caches => format!("caches to learn of it{until}"),
         WaitFor::Parent => {
-            let (name, tag) = (&zone.zone, key.record.tag);
+            let name = &zone.zone;
+            let tag = key.record.tag;
             format!("its DS at the parent: keys ds {name}, then keys ds-seen {name} {tag}")
         }
         WaitFor::Successor => format!("its successor{until}"),

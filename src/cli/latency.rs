@@ -131,14 +131,17 @@ fn read_all(arguments: &BuildArguments, now: Timestamp, samples: &mut Samples) -
     let age_max = i64::try_from(arguments.window.as_secs()).unwrap_or(i64::MAX);
     let window = now.as_second().saturating_sub(age_max)..=now.as_second() + CLOCK_SKEW;
     let mut lines = Lines::default();
-    let mut read = |path: &PathBuf| match path.as_os_str() == "-" {
-        true => lines.read("standard input", plain(io::stdin().lock())?, &window, samples),
-        false => lines.read(
-            &path.display().to_string(),
-            plain(BufReader::new(File::open(path)?))?,
-            &window,
-            samples,
-        ),
+    let mut read = |path: &PathBuf| {
+        if path.as_os_str() == "-" {
+            lines.read("standard input", plain(io::stdin().lock())?, &window, samples)
+        } else {
+            lines.read(
+                &path.display().to_string(),
+                plain(BufReader::new(File::open(path)?))?,
+                &window,
+                samples,
+            )
+        }
     };
     for path in &arguments.files {
         read(path).map_err(|why| Exit::Missing(format!("cannot read {}: {why}", path.display())))?;
@@ -165,7 +168,9 @@ impl Lines {
         window: &RangeInclusive<i64>,
         samples: &mut Samples,
     ) -> io::Result<()> {
-        let (mut columns, mut text, mut line) = (Columns::default(), Vec::new(), 0);
+        let mut columns = Columns::default();
+        let mut text = Vec::new();
+        let mut line = 0;
         loop {
             text.clear();
             if input.by_ref().take(LINE_MAX as u64).read_until(b'\n', &mut text)? == 0 {
@@ -201,8 +206,8 @@ impl Lines {
             None => {}
             Some(sample) if !window.contains(&sample.at) => self.outside_window += 1,
             Some(sample) => {
-                let (client, resolver) =
-                    (without_embedding(sample.client), sample.resolver.map(without_embedding));
+                let client = without_embedding(sample.client);
+                let resolver = sample.resolver.map(without_embedding);
                 samples.add(&RoundTrip { client, resolver, ..sample })?;
                 self.valid += 1;
                 self.instant += usize::from(sample.milliseconds == 0);
@@ -248,7 +253,8 @@ impl Report {
         map: &Map,
         previous: Option<&Map>,
     ) -> Self {
-        let (mut groups, mut fastest) = (BTreeMap::new(), BTreeMap::<&str, usize>::new());
+        let mut groups = BTreeMap::new();
+        let mut fastest = BTreeMap::<&str, usize>::new();
         for entry in map.entries() {
             *groups.entry(entry.group.kind()).or_default() += 1;
             *fastest.entry(entry.first().unwrap_or_default()).or_default() += 1;

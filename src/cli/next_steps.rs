@@ -28,7 +28,8 @@ pub(super) fn after_run(common: &Common, reply: &str) {
     let next = match client::get::<ExecutionView>(common, &format!("/v1/executions/{id}"), &[]) {
         Ok(view) => {
             let stages: Vec<&str> = view.stages.iter().map(|stage| stage.name.as_str()).collect();
-            let (from, to) = (&view.deactivate, &view.activate);
+            let from = &view.deactivate;
+            let to = &view.activate;
             format!(
                 "The workflow runs in the background, from {from} to {to}. Stages: {}.{}",
                 stages.join(", "),

@@ -32,7 +32,8 @@ pub(super) fn run(
 ) -> Done {
     let (setup, warnings) = sys::load(&common.config)?;
     complain(&warnings.render(colour(true)));
-    let (config, known) = (&setup.config, &setup.workflows);
+    let config = &setup.config;
+    let known = &setup.workflows;
     let mut uses = known.iter().zip(&config.workflows);
     let (workflow, use_) = uses.find(|(known, _)| known.name == workflow).ok_or_else(|| {
         let names: Vec<&str> = known.iter().map(|known| known.name.as_str()).collect();

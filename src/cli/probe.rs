@@ -54,8 +54,10 @@ pub(super) fn run(common: &Common, names: &[String]) -> Done {
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|why| Exit::Missing(format!("cannot probe: {why}")))?;
-    let (mut worst, mut objects) = (End::Passed, Vec::new());
-    let (net, config) = (Net::new(), Arc::new(config));
+    let mut worst = End::Passed;
+    let mut objects = Vec::new();
+    let net = Net::new();
+    let config = Arc::new(config);
     let status = LazyCell::new(|| client::get::<Status>(common, "/v1/status", &[]).ok());
     for (n, one) in wanted.into_iter().enumerate() {
         let (end, text, object) = match one {
@@ -128,7 +130,8 @@ fn find(config: &Config, name: &str) -> Result<Vec<Wanted>, Exit> {
 // ── one check ──
 
 async fn check(net: &Net, config: &Config, id: CheckId) -> (End, String, Value) {
-    let (name, spec) = (config.checks.name(id), &config.checks[id]);
+    let name = config.checks.name(id);
+    let spec = &config.checks[id];
     let net = net.from(spec.schedule.source);
     let probed = probe::check_with_notes(&net, id, &spec.kind, spec.schedule.timeout).await;
     let (Sample { finding, took, .. }, notes) = probed.unwrap_or_else(|| {
@@ -179,7 +182,8 @@ fn load(config: &Config, region: RegionId, measured: probe_load::Measured) -> (E
         Some(_) => (End::Passed, "load", Paint::Good),
         None => (End::Unmeasured, "unknown", Paint::Warn),
     };
-    let (name, (text, phases)) = (probe_load::name(config, region), phases(&notes));
+    let name = probe_load::name(config, region);
+    let (text, phases) = phases(&notes);
     let text = format!("{name}\n{text}  {}: {description}\n", paint(verdict, colours, colour(false)));
     (end, text, json!({"load": name, "value": value, "words": description, "phases": phases}))
 }
@@ -234,7 +238,8 @@ fn compared(
     daemon: Option<CheckView>,
 ) -> (End, String, Value) {
     if let Some(view) = daemon.filter(|it| (it.verdict == Verdict::Pass) != (end == End::Passed)) {
-        let (verdict, words) = (view.verdict.as_str(), view.newest.unwrap_or(view.reason));
+        let verdict = view.verdict.as_str();
+        let words = view.newest.unwrap_or(view.reason);
         text += &format!(
             "  the running daemon, with its own user and sandbox, has another result\n  {verdict}: {words}\n"
         );
@@ -250,7 +255,8 @@ fn millis(span: Duration) -> f64 {
 // ── one group of voters ──
 
 async fn group(net: &Net, config: &Arc<Config>, id: GroupId) -> (End, String, Value) {
-    let (name, of) = (config.groups.name(id), &config.groups[id]);
+    let name = config.groups.name(id);
+    let of = &config.groups[id];
     let cluster = &config.clusters[of.cluster];
     let net = net.from(cluster.schedule.source);
     let started = Clock.mono();
@@ -259,7 +265,8 @@ async fn group(net: &Net, config: &Arc<Config>, id: GroupId) -> (End, String, Va
     let linearizable = linearize(&net, config, id, &views).await;
     let round = Round { linearizable, took, ..Round::of(id, views) };
     // A single round: there are no earlier rounds that could soften its result.
-    let (mut memory, now) = (Memory::default(), Clock.mono());
+    let mut memory = Memory::default();
+    let now = Clock.mono();
     let mut judgement = judge(cluster, of, &round, &mut memory, now);
     judgement.evidence.told = memory.member_reports(cluster, of, &round, now);
     let end = match judgement.verdict {

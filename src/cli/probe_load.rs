@@ -40,7 +40,8 @@ pub(super) fn measure(
     let stale_after = settings.load.as_ref().map(|load| load.stale_after).unwrap_or_default();
     let (value, description) = match sample.result {
         Ok(Reading { value, age }) if age <= stale_after => {
-            let (load, capacity) = (show_load(value), settings.capacity.unwrap_or_default());
+            let load = show_load(value);
+            let capacity = settings.capacity.unwrap_or_default();
             let percent = 100.0 * value / f64::from(capacity);
             (
                 Some(value),
@@ -48,7 +49,9 @@ pub(super) fn measure(
             )
         }
         Ok(Reading { value, age }) => {
-            let (load, age, limit) = (show_load(value), rounded_span(age), show_span(stale_after));
+            let load = show_load(value);
+            let age = rounded_span(age);
+            let limit = show_span(stale_after);
             (None, format!("the last load, {load}, is {age} old (`stale_after` is {limit})"))
         }
         Err(why) => (None, why),

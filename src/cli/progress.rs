@@ -58,7 +58,10 @@ fn activity(command: &Command) -> Option<&'static str> {
 pub(super) fn start(command: &Command) {
     let is_watched = || tcgetpgrp(stderr()).is_ok_and(|foreground| foreground == getpgrp());
     let can_erase = std::env::var_os("TERM").is_some_and(|name| name != "dumb");
-    let Some(activity) = activity(command).filter(|_| can_erase && is_watched()) else { return };
+    let Some(activity) = activity(command) else { return };
+    if !can_erase || !is_watched() {
+        return;
+    }
     let began = Clock.mono();
     std::thread::spawn(move || {
         for pause in std::iter::once(SHOWN_AFTER).chain(std::iter::repeat(REFRESH_EVERY)) {

@@ -266,9 +266,10 @@ fn zone_table(file: &Path, origin: Option<&str>, name: &Name) -> Result<Arc<Tabl
     let first = troubles.first().cloned().unwrap_or_default();
     // If the errors are the same under every candidate, the apex is not the cause.
     let depends = troubles.iter().any(|other| *other != first);
-    let message = match is_open && depends {
-        true => "the file does not say which zone it is: name its apex with --origin",
-        false => "",
+    let message = if is_open && depends {
+        "the file does not say which zone it is: name its apex with --origin"
+    } else {
+        ""
     };
     Err(Exit::unusable(&first, message.to_owned()))
 }

@@ -18,7 +18,7 @@ pub(super) fn refresh(common: &Common, workflow: Option<&str>) {
         Ok(false) => complain("the test has not ended in time; this is the result of the previous one"),
         // Daemons of release 0.1 do not know the request.
         Err(Exit::No(_)) => {
-            complain("this daemon cannot test on request; this is the result of its last test")
+            complain("this daemon cannot test on request; this is the result of its last test");
         }
         // The next request reports a daemon that cannot be reached.
         Ok(true) | Err(_) => {}
@@ -53,9 +53,10 @@ pub(super) fn run(common: &Common, workflow: Option<&str>) -> Done {
             ));
         }
     }
-    match ready.iter().all(|of| would_work(of) && of.postponed.is_none()) {
-        true => Ok(()),
-        false => Err(Exit::No(String::new())),
+    if ready.iter().all(|of| would_work(of) && of.postponed.is_none()) {
+        Ok(())
+    } else {
+        Err(Exit::No(String::new()))
     }
 }
 
@@ -66,10 +67,12 @@ fn would_work(of: &Readiness) -> bool {
 fn show(ready: &[Readiness], now: Timestamp, mode: Mode) -> String {
     let mut out = String::new();
     for of in ready {
-        let state = match would_work(of) {
-            _ if of.postponed.is_some() => paint("busy", Paint::Warn, colour(false)),
-            true => paint("ready", Paint::Good, colour(false)),
-            false => paint("not ready", Paint::Bad, colour(false)),
+        let state = if of.postponed.is_some() {
+            paint("busy", Paint::Warn, colour(false))
+        } else if would_work(of) {
+            paint("ready", Paint::Good, colour(false))
+        } else {
+            paint("not ready", Paint::Bad, colour(false))
         };
         out.push_str(&format!("{}  {state}  tested {} ago\n", of.workflow, ago(of.at, now)));
         out.extend(of.postponed.iter().map(|why| format!("  it cannot be tested now: {why}\n")));

@@ -45,7 +45,8 @@ pub(super) async fn send(
     request: &Outgoing,
     wait: Duration,
 ) -> Result<(StatusCode, Vec<u8>), Exit> {
-    let (connector, mut request) = (connector(remote).await?, request.clone());
+    let connector = connector(remote).await?;
+    let mut request = request.clone();
     if let Some(token) = authorization(remote)? {
         request.headers_mut().insert(AUTHORIZATION, token);
     }

@@ -103,10 +103,7 @@ fn ensure_no_zone_is_lost(setup: &Setup) -> Result<(), Diagnostics> {
     let vacant = setup.refused.iter().filter(|(zone, _)| setup.image.is_vacant(zone.as_wire()));
     let mut diagnostics = Diagnostics::default();
     vacant.for_each(|(_, why)| diagnostics.extend(why.clone()));
-    match Predecessor::is_there() && !diagnostics.is_empty() {
-        true => Err(diagnostics),
-        false => Ok(()),
-    }
+    if Predecessor::is_there() && !diagnostics.is_empty() { Err(diagnostics) } else { Ok(()) }
 }
 
 /// The same for a predecessor that answers for a zone whose key files are missing.

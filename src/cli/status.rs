@@ -21,10 +21,7 @@ pub(super) fn run(common: &Common, filter: &Filter) -> Done {
         Output::Text => print(&pasted(common, &show_status(&status, &listed, &work(common)?, filter))),
     }
     let unfit: Vec<_> = status.regions.iter().filter(|region| !region.health.serves()).collect();
-    match unfit.is_empty() {
-        true => Ok(()),
-        false => Err(Exit::No(String::new())),
-    }
+    if unfit.is_empty() { Ok(()) } else { Err(Exit::No(String::new())) }
 }
 
 /// Executions and obligations. Both outlive a reload that removes their workflow or region.

@@ -64,7 +64,9 @@ impl Filter {
         status.services.retain_mut(|service| {
             let is_named =
                 std::iter::once(&service.name).chain(&service.names).any(|name| self.matches(name));
-            used_pools.extend(service.parts.iter().filter(|_| is_named).filter_map(|it| it.pool.clone()));
+            if is_named {
+                used_pools.extend(service.parts.iter().filter_map(|it| it.pool.clone()));
+            }
             let is_selected = is_named && self.admits(&Routing::of(service, &regions));
             for place in &mut service.places {
                 place.checks.retain(|check| (is_named || self.matches(&check.name)) && self.admits(check));

@@ -14,7 +14,8 @@ pub(super) fn pools(status: &Status, in_full: bool) -> Option<Table> {
     let mut notes = String::new();
     if !in_full && pools.len() > ROWS_MAX {
         let rest = pools.split_off(ROWS_MAX);
-        let (more, problems) = (rest.len(), rest.iter().filter(|pool| pool.has_problem()).count());
+        let more = rest.len();
+        let problems = rest.iter().filter(|pool| pool.has_problem()).count();
         notes = format!(
             "… and {more} more, {problems} with a problem; `status NAME` or `--output json` lists them\n"
         );

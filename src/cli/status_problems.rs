@@ -44,11 +44,9 @@ fn lines(kind: ProblemKind, problems: &[Problem]) -> String {
         }
         _ => {
             let with_commands = |problem: &Problem| {
-                let commands = problem
-                    .commands
-                    .iter()
-                    .filter(|_| problem.needs_operator || kind == ProblemKind::PartDrain);
-                let commands: String = commands.map(|command| format!("  {command}\n")).collect();
+                let shows_commands = problem.needs_operator || kind == ProblemKind::PartDrain;
+                let commands: &[_] = if shows_commands { &problem.commands } else { &[] };
+                let commands: String = commands.iter().map(|command| format!("  {command}\n")).collect();
                 let rest = match problem.members.len().saturating_sub(problem.commands.len()) {
                     more if more > 0 && !commands.is_empty() => format!("  … and likewise for {more} more\n"),
                     _ => String::new(),

@@ -112,7 +112,8 @@ pub(super) fn shared_store(status: &Status) -> String {
 pub(super) fn store_usage(status: &Status) -> String {
     let mut out = String::new();
     if let Some(usage) = status.store_usage {
-        let (used, quota) = (usage.bytes as f64, usage.quota_or_default() as f64);
+        let used = usage.bytes as f64;
+        let quota = usage.quota_or_default() as f64;
         let kind = if usage.quota.is_some() { "its quota" } else { "the default quota" };
         let history = if usage.compacted { "" } else { "; its history has never been compacted" };
         let mebibytes = f64::from(1 << 20);
@@ -163,7 +164,8 @@ fn zones(status: &Status) -> Table {
         .collect();
     let mut out = String::new();
     for zone in status.zones.iter().filter(|zone| zone.updated > 0) {
-        let (name, sets) = (&zone.name, zone.updated);
+        let name = &zone.name;
+        let sets = zone.updated;
         out.push_str(&format!(
             "{name} has {sets} record sets from dynamic updates; `pointsman zone export {name}` shows them\n"
         ));
@@ -266,17 +268,20 @@ fn groups(status: &Status, in_full: bool) -> Table {
         // Each voter's report matters when something is wrong. While all is well it is only in the JSON
         // output.
         let reports = group.evidence.iter().flat_map(|evidence| &evidence.told);
-        let reports = reports.filter(|_| group.standing != Some(Standing::Quorum));
-        rows.extend(reports.map(|report| {
-            part_of_group(&report.voter, report.says.as_str().into(), describe_report(report))
-        }));
+        if group.standing != Some(Standing::Quorum) {
+            rows.extend(reports.map(|report| {
+                part_of_group(&report.voter, report.says.as_str().into(), describe_report(report))
+            }));
+        }
         if let Some(proof) = group.proof.as_ref().filter(|proof| !proof.reason.is_empty()) {
             rows.push(part_of_group("", "".into(), format!("proof: {}", proof.reason)));
         }
         let is_detailed = in_full || status.groups.len() <= 2 || group.has_problem();
-        rows.extend(group.regions.iter().filter(|_| is_detailed).map(|(region, standing, reason)| {
-            part_of_group(region, painted(standing.as_str(), standing_paint(*standing)), reason.clone())
-        }));
+        if is_detailed {
+            rows.extend(group.regions.iter().map(|(region, standing, reason)| {
+                part_of_group(region, painted(standing.as_str(), standing_paint(*standing)), reason.clone())
+            }));
+        }
     }
     Table::new(&["CLUSTER", "KIND", "STANDING", "VOTERS", "MARGIN", "PROOF", "PARTS LOST", "WHY"], rows)
         .with_notes(left_out)
@@ -310,8 +315,8 @@ fn kept_copies(status: &Status) -> Option<Table> {
             Some(at) => format!("by {}", at.strftime("%Y-%m-%d %H:%M UTC")).into(),
             None => painted("only by `agent discard`", Paint::Warn),
         };
-        let (size, contents) =
-            (Lag::Bytes(copy.bytes).to_string(), copy.contents.as_deref().unwrap_or("nothing"));
+        let size = Lag::Bytes(copy.bytes).to_string();
+        let contents = copy.contents.as_deref().unwrap_or("nothing");
         vec![copy.server.as_str().into(), copy.path.as_str().into(), size.into(), removed, contents.into()]
     });
     (!copies.is_empty())
@@ -444,10 +449,7 @@ pub(super) fn describe_answers(answers: &[(String, Option<u32>)]) -> String {
             _ => region.clone(),
         })
         .collect();
-    match description.is_empty() {
-        true => "nothing".to_owned(),
-        false => description.join(" + "),
-    }
+    if description.is_empty() { "nothing".to_owned() } else { description.join(" + ") }
 }
 
 pub(super) fn switched_by_name(switched_by: SwitchedBy) -> &'static str {

@@ -24,9 +24,10 @@ pub(super) fn systemctl(arguments: &[&str]) -> Result<String, String> {
     let output = command.env_remove("NOTIFY_SOCKET").args(arguments).output();
     let output = output.map_err(|why| format!("systemctl cannot be run: {why}"))?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
-    match output.status.success() {
-        true => Ok(text(&output.stdout)),
-        false => Err(format!("`systemctl {}` failed: {}", arguments.join(" "), text(&output.stderr))),
+    if output.status.success() {
+        Ok(text(&output.stdout))
+    } else {
+        Err(format!("`systemctl {}` failed: {}", arguments.join(" "), text(&output.stderr)))
     }
 }
 

@@ -20,7 +20,7 @@ pub(super) fn print(text: &str) {
 /// Prints a text whose control characters are our own.
 fn print_raw(text: &str) {
     progress::interrupt(text.is_empty() || text.ends_with('\n'), || {
-        drop(std::io::stdout().write_all(text.as_bytes()))
+        drop(std::io::stdout().write_all(text.as_bytes()));
     });
 }
 
@@ -41,15 +41,17 @@ pub(super) fn print_message(output: Output, message: &str) {
 /// The text with all control characters written out, except line breaks, tabs and, if they are wanted, colours. Much of
 /// what is printed was written by others: reasons, the output of programs, the answers of servers.
 pub(super) fn harmless(text: &str, colours: bool) -> String {
-    let (mut out, mut chars) = (String::with_capacity(text.len()), text.chars());
+    let mut out = String::with_capacity(text.len());
+    let mut chars = text.chars();
     while let Some(char) = chars.next() {
-        let codes = chars.as_str().strip_prefix('[').filter(|_| colours && char == '\x1b');
+        let codes = if colours && char == '\x1b' { chars.as_str().strip_prefix('[') } else { None };
         let is_colour = codes.is_some_and(|codes| {
             codes.trim_start_matches(|char: char| char.is_ascii_digit() || char == ';').starts_with('m')
         });
-        match is_colour || matches!(char, '\n' | '\t') {
-            true => out.push(char),
-            false => pointsman_base::push_escaped(char, &mut out),
+        if is_colour || matches!(char, '\n' | '\t') {
+            out.push(char);
+        } else {
+            pointsman_base::push_escaped(char, &mut out);
         }
     }
     out
@@ -155,10 +157,7 @@ pub(super) fn paint(text: &str, paint: Paint, colour: bool) -> String {
         Paint::Dim => "2",
         Paint::Plain => "",
     };
-    match colour && !code.is_empty() {
-        true => format!("\x1b[{code}m{text}\x1b[0m"),
-        false => text.to_owned(),
-    }
+    if colour && !code.is_empty() { format!("\x1b[{code}m{text}\x1b[0m") } else { text.to_owned() }
 }
 
 /// A number with its noun: `1 zone`, `2 zones`.

@@ -126,8 +126,11 @@ fn timeline(prediction: &Prediction) -> Vec<Vec<Cell>> {
             EntryKind::Site => "site",
         };
         // The table of workflows has the question.
-        let why =
-            entry.why.lines().next().filter(|_| entry.state != WorkflowState::WaitingForApproval.as_str());
+        let why = if entry.state == WorkflowState::WaitingForApproval.as_str() {
+            None
+        } else {
+            entry.why.lines().next()
+        };
         let event = why.map_or_else(|| entry.state.clone(), |why| format!("{}: {why}", entry.state));
         vec![rounded_span(entry.at).into(), kind.into(), few(&entry.names).into(), event.into()]
     });
@@ -136,9 +139,10 @@ fn timeline(prediction: &Prediction) -> Vec<Vec<Cell>> {
 
 fn answers(prediction: &Prediction) -> Vec<Vec<Cell>> {
     let rows = prediction.services.iter().map(|service| {
-        let after = match service.failing {
-            true => painted(format!("{} (failing)", service.after), Paint::Bad),
-            false => service.after.as_str().into(),
+        let after = if service.failing {
+            painted(format!("{} (failing)", service.after), Paint::Bad)
+        } else {
+            service.after.as_str().into()
         };
         vec![
             few(&service.names).into(),

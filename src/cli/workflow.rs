@@ -41,7 +41,8 @@ pub(super) fn run(common: &Common, command: WorkflowCommand) -> Done {
             Ok(())
         }
         WorkflowCommand::Drill { workflow, from, to, percent, whole, expires, even_if_overloaded, why } => {
-            let (lasts, expires) = (rounded_span(expires), order::from_now(expires));
+            let lasts = rounded_span(expires);
+            let expires = order::from_now(expires);
             let drill = OrderKind::Drill {
                 workflow,
                 activate: to,
@@ -90,9 +91,10 @@ fn lint(common: &Common, files: &[std::path::PathBuf]) -> Done {
         let what = if diagnostics.is_unreadable() { "cannot be read" } else { "has errors" };
         Exit::unusable(&diagnostics, format!("workflows are checked against {config}, which {what}"))
     })?;
-    let uses: Vec<WorkflowUse> = match files.is_empty() {
-        true => config.workflows.clone(),
-        false => files
+    let uses: Vec<WorkflowUse> = if files.is_empty() {
+        config.workflows.clone()
+    } else {
+        files
             .iter()
             .map(|file| {
                 let same = |use_: &&WorkflowUse| use_.file.canonicalize().ok() == file.canonicalize().ok();
@@ -116,9 +118,10 @@ fn lint(common: &Common, files: &[std::path::PathBuf]) -> Done {
                     )),
                 })
             })
-            .collect(),
+            .collect()
     };
-    let (mut bad, mut found) = (0, Diagnostics::default());
+    let mut bad = 0;
+    let mut found = Diagnostics::default();
     for use_ in &uses {
         let name = use_.file.display().to_string();
         let octets =
@@ -156,9 +159,10 @@ fn describe(workflow: &Workflow) -> String {
         .iter()
         .map(|stage| {
             let needs: Vec<_> = stage.needs.iter().map(|need| workflow.stages[*need].name.as_str()).collect();
-            match needs.is_empty() {
-                true => stage.name.clone(),
-                false => format!("{} (after {})", stage.name, needs.join(", ")),
+            if needs.is_empty() {
+                stage.name.clone()
+            } else {
+                format!("{} (after {})", stage.name, needs.join(", "))
             }
         })
         .collect();
@@ -351,10 +355,8 @@ fn show_execution(view: &ExecutionView, now: Timestamp) -> String {
         .iter()
         .map(|stage| {
             let asked = |decision: &Decision| decision.stage.as_ref() == Some(&stage.name);
-            let mut why = match view.decisions.iter().any(asked) {
-                true => "see above".to_owned(),
-                false => stage.why.clone(),
-            };
+            let mut why =
+                if view.decisions.iter().any(asked) { "see above".to_owned() } else { stage.why.clone() };
             if !stage.waits_for.is_empty() {
                 why = format!("waits for {}", stage.waits_for.join(", "));
             }

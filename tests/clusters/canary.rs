@@ -371,7 +371,8 @@ impl Mariadb {
         let server = find("mariadbd", "mariadb-server", &["/usr/sbin"]);
         let client = find("mariadb", "mariadb-client", &[]);
         let install = find("mariadb-install-db", "mariadb-server", &[]);
-        let (scratch, port) = (Scratch::new("mariadb"), ports::free());
+        let scratch = Scratch::new("mariadb");
+        let port = ports::free();
         let data = format!("--datadir={}/data", scratch.path().display());
         let installed = Command::new(install)
             .env("TMPDIR", scratch.path())
@@ -508,7 +509,8 @@ fn redis(scratch: &Scratch, port: u16, more: &[&str]) -> Program {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_redis_with_and_without_its_replica() {
     let scratch = Scratch::new("canary-redis");
-    let (first, second) = (ports::free(), ports::free());
+    let first = ports::free();
+    let second = ports::free();
     let mut master = redis(&scratch, first, &[]);
     let replica = redis(&scratch, second, &["--replicaof", "127.0.0.1", &first.to_string()]);
     let of = |port: u16, replicas: u32| {
@@ -521,7 +523,8 @@ async fn a_redis_with_and_without_its_replica() {
         );
         configured(&system, scratch.path())
     };
-    let (with, without) = (of(first, 1), of(first, 0));
+    let with = of(first, 1);
+    let without = of(first, 0);
     until_passed(&with).await;
     read_only(&ask(&of(second, 1)).await, "READONLY");
     // The replica is stopped: the master still says OK and returns the value, but no replica has it.
@@ -683,7 +686,8 @@ fn spanner_fake(scratch: &Scratch, port: u16) -> Program {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: part of `make test-long`"]
 async fn a_spanner_and_its_sessions() {
-    let (scratch, port) = (Scratch::new("spanner"), ports::free());
+    let scratch = Scratch::new("spanner");
+    let port = ports::free();
     let mut fake = spanner_fake(&scratch, port);
     let of = |table: &str| {
         let system = format!(
@@ -700,7 +704,8 @@ async fn a_spanner_and_its_sessions() {
         let output = Command::new("curl").arg("-s").args(words).arg(url).output().unwrap();
         String::from_utf8_lossy(&output.stdout).into_owned()
     };
-    let (config, net) = (of("pointsman_canary"), Net::new());
+    let config = of("pointsman_canary");
+    let net = Net::new();
     let (_, group) = config.groups.iter().next().unwrap();
     let ask = async || cluster::views(&net, &config.clusters[group.cluster], group, TIMEOUT).await.remove(0);
     // All rounds share one session.
@@ -735,11 +740,13 @@ async fn a_spanner_and_its_sessions() {
 async fn sessions(took: Duration) -> (u16, Arc<Mutex<Vec<bool>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
-    let (sessions, written) = (Arc::new(Mutex::new(Vec::new())), Arc::new(Mutex::new(String::new())));
+    let sessions = Arc::new(Mutex::new(Vec::new()));
+    let written = Arc::new(Mutex::new(String::new()));
     let all = Arc::clone(&sessions);
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
-            let (sessions, written) = (Arc::clone(&all), Arc::clone(&written));
+            let sessions = Arc::clone(&all);
+            let written = Arc::clone(&written);
             tokio::spawn(async move {
                 let mut request = vec![0; 8192];
                 let mut n = stream.read(&mut request).await.unwrap();
@@ -851,7 +858,8 @@ async fn desk(tls: Option<tokio_rustls::TlsAcceptor>) -> (u16, Arc<Mutex<Desk>>)
     let sitting = Arc::clone(&desk);
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let (desk, tls) = (Arc::clone(&sitting), tls.clone());
+            let desk = Arc::clone(&sitting);
+            let tls = tls.clone();
             tokio::spawn(async move {
                 match tls {
                     Some(tls) => {
@@ -882,7 +890,8 @@ fn service_account(scratch: &Scratch, token_uri: &str) -> (PathBuf, Vec<u8>) {
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         output.stdout
     };
-    let (key, public) = (key.to_str().unwrap(), public.to_str().unwrap());
+    let key = key.to_str().unwrap();
+    let public = public.to_str().unwrap();
     run(&["genpkey", "-algorithm", "RSA", "-pkeyopt", "rsa_keygen_bits:2048", "-out", key]);
     // PKCS #1, which the verification wants: SubjectPublicKeyInfo without its wrapping.
     run(&["rsa", "-in", key, "-RSAPublicKey_out", "-outform", "DER", "-out", public]);
@@ -941,7 +950,8 @@ async fn spanner_with_a_service_account() {
         assert!(spanner.asked.iter().all(|asked| asked.contains("authorization: Bearer ya29.t0ken")));
         let lines: Vec<&str> = spanner.asked.iter().map(|asked| asked.lines().next().unwrap()).collect();
         let base = "POST /v1/projects/p/instances/i/databases/d/sessions";
-        let (commit, read) = (format!("{base}/s:commit HTTP/1.1"), format!("{base}/s:read HTTP/1.1"));
+        let commit = format!("{base}/s:commit HTTP/1.1");
+        let read = format!("{base}/s:read HTTP/1.1");
         assert_eq!(lines, [&*format!("{base} HTTP/1.1"), &*commit, &*read, &*commit, &*read]);
         assert!(spanner.asked[1].contains(r#""singleUseTransaction":{"readWrite":{}}"#));
         assert!(spanner.asked[2].contains(r#""singleUse":{"readOnly":{"strong":true}}"#));
@@ -1013,7 +1023,8 @@ async fn spanner_with_a_service_account() {
 #[tokio::test(flavor = "multi_thread")]
 async fn spanner_with_a_token_from_the_metadata_server() {
     let scratch = Scratch::new("spanner-machine");
-    let ((metadata_port, metadata), (port, spanner)) = (desk(None).await, desk(None).await);
+    let (metadata_port, metadata) = desk(None).await;
+    let (port, spanner) = desk(None).await;
     let system = format!(
         "    spanner:
       inside: {{eu: [\"http://127.0.0.1:{port}\"]}}

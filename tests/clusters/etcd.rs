@@ -109,7 +109,8 @@ async fn from_healthy_to_lost_and_back() {
     assert_eq!(read(&etcd, (leader + 1) % 3).await, LinearizableResult::Passed);
 
     // One member killed: it refuses connections, the others continue.
-    let (gone, left) = ((leader + 1) % 3, (leader + 2) % 3);
+    let gone = (leader + 1) % 3;
+    let left = (leader + 2) % 3;
     etcd.kill(gone);
     let views = ask(&etcd).await;
     assert!(matches!(&views[gone], NodeView::Refused(why) if why.contains("refused")), "{views:?}");
@@ -161,7 +162,8 @@ async fn a_full_quota_makes_the_cluster_read_only() {
 async fn frozen_members_time_out_and_do_not_refuse() {
     let etcd = Etcd::start(3);
     let leader = leader_of(&ask(&etcd).await);
-    let (stopped, left) = ((leader + 1) % 3, (leader + 2) % 3);
+    let stopped = (leader + 1) % 3;
+    let left = (leader + 2) % 3;
     // The leader and another member are frozen: TCP still connects to them.
     etcd.pause(leader);
     etcd.pause(stopped);
@@ -270,7 +272,8 @@ async fn users(mut etcd: Etcd) {
     // Reads fail without a user name and with a wrong password, and a wrong password is not tried again at once.
     unmeasured(&read_as(&etcd, &net, 0, None).await, "user name is empty");
     std::fs::write(&file, "wrong").unwrap();
-    let (another, before) = (Net::new(), etcd.logins(0));
+    let another = Net::new();
+    let before = etcd.logins(0);
     for _ in 0..5 {
         let result = read_as(&etcd, &another, 0, user("probe")).await;
         unmeasured(&result, "does not let `probe` log in: etcdserver: authentication failed");
@@ -397,7 +400,8 @@ async fn a_response_that_is_not_from_etcd_is_malformed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_of_another_cluster_reports_its_own_id() {
-    let (one, other) = (Etcd::start(1), Etcd::start(1));
+    let one = Etcd::start(1);
+    let other = Etcd::start(1);
     let urls = [one.url(0), other.url(0)];
     let views = cluster::views(&Net::new(), &a_cluster(options(&one)), &group(&urls), TIMEOUT).await;
     assert_ne!(facts(&views[0]).cluster, facts(&views[1]).cluster);

@@ -80,10 +80,14 @@ fn from_healthy_to_cut_off_to_lost_and_back() {
     scene.until("no_quorum");
 
     // An operator approves that this member bootstraps the cluster again, and the others join it.
-    let (mut question, mut hazards) = (String::new(), Vec::new());
+    let mut question = String::new();
+    let mut hazards = Vec::new();
     until("the remaining member to know that it is alone", common::scene::PATIENCE, || {
         match founding(&scene, "") {
-            Outcome::Ask { question: asked, hazards: found, .. } => (question, hazards) = (asked, found),
+            Outcome::Ask { question: asked, hazards: found, .. } => {
+                question = asked;
+                hazards = found;
+            }
             // The probes can see the loss before the member does.
             Outcome::NotApplied { .. } | Outcome::Applied { .. } => {}
             other => panic!("{other:?}"),
@@ -175,7 +179,8 @@ fn an_arbitrator_votes_and_is_not_probed() {
 #[ignore = "long: make test-long"]
 fn verdicts_match_the_truth() {
     let scene = scene("galera-truth", 3);
-    let (net, directory) = (&scene.net, scene.scratch.path());
+    let net = &scene.net;
+    let directory = scene.scratch.path();
     truth::compare_scene(&scene, truth::ALL, |host| {
         let socket = format!("{}/n{host}/s", directory.display());
         let write = format!("REPLACE shop.stock VALUES (1{host}, {})", fastrand::u32(..));

@@ -82,7 +82,8 @@ impl Set {
         for (key, value) in more.as_object().unwrap() {
             state[key] = value.clone();
         }
-        let (new, old) = (self.scratch.path().join("states.new"), self.scratch.path().join("states.json"));
+        let new = self.scratch.path().join("states.new");
+        let old = self.scratch.path().join("states.json");
         std::fs::write(&new, state.to_string()).unwrap();
         std::fs::rename(new, old).unwrap();
     }
@@ -258,7 +259,8 @@ async fn through_every_state_of_three_members() {
         assert_eq!(standings(&watcher.settled().await), [NoQuorum, Degraded, Degraded]);
         // The old primary is back, and its log is behind.
         members[0] = set.member(0, "SECONDARY", Some(1), 6);
-        (members[1]["log"], members[2]["log"]) = (json!(START + 9), json!(START + 9));
+        members[1]["log"] = json!(START + 9);
+        members[2]["log"] = json!(START + 9);
         set.tell(&members);
         let judged = watcher.settled().await;
         assert_eq!((standings(&judged)[0], judged.evidence.lag_max), (Standing::Recovering, Some(9_000_000)));

@@ -86,7 +86,8 @@ fn scene(name: &str, with_arbiter: bool) -> Scene<Mongodb> {
         (0..3).all(|host| command_without_login(&scene, host, r#"{"ping": 1}"#))
     });
     let mut members = [0, 1, 2].map(|host| member(&scene, host));
-    (members[0]["priority"], members[2]["arbiterOnly"]) = (json!(2), json!(with_arbiter));
+    members[0]["priority"] = json!(2);
+    members[2]["arbiterOnly"] = json!(with_arbiter);
     let initiate = json!({"replSetInitiate": {"_id": "rs0", "members": members}});
     assert!(command_without_login(&scene, 0, &initiate.to_string()));
     let root = r#"{"createUser": "root", "pwd": "r00t", "roles": ["root"]}"#;

@@ -88,7 +88,9 @@ impl Scene {
 }
 
 fn configuration(net: &Net) -> String {
-    let (mut voters, mut regions, mut answers) = (String::new(), String::new(), String::new());
+    let mut voters = String::new();
+    let mut regions = String::new();
+    let mut answers = String::new();
     for (n, name) in REGIONS.iter().enumerate() {
         let host = net.address(n);
         voters += &format!("        {name}: [\"http://{host}:{ETCD}\"]\n");
@@ -140,7 +142,8 @@ workflows:
 fn voter(net: &Net, region: usize, etcd: &Path, directory: &Path) -> Program {
     let url = |host: usize, port: u16| format!("http://{}:{port}", net.address(host));
     let cluster: Vec<_> = (0..REGIONS.len()).map(|n| format!("m{n}={}", url(n, PEERS))).collect();
-    let (client, peer) = (url(region, ETCD), url(region, PEERS));
+    let client = url(region, ETCD);
+    let peer = url(region, PEERS);
     let mut command = net.on(region, etcd.to_str().unwrap());
     command
         .env_remove("ETCDCTL_API")
@@ -300,7 +303,8 @@ fn a_group_lost_as_a_whole_moves_no_role_and_empties_no_name() {
         std::thread::sleep(Duration::from_millis(100));
     }
 
-    let (net, directory) = (&scene.net, scene.daemon.directory().to_owned());
+    let net = &scene.net;
+    let directory = scene.daemon.directory().to_owned();
     let etcd = find("etcd", "etcd-server", &[]);
     let again = [1, 2].map(|region| voter(net, region, &etcd, &directory));
     for (region, program) in [1, 2].into_iter().zip(again) {

@@ -112,7 +112,8 @@ async fn a_primary_and_its_standby() {
 
     primary.wait_for(&standby);
     let views = ask(&options, &targets).await;
-    let (writer, follower) = (facts(&views[0]), facts(&views[1]));
+    let writer = facts(&views[0]);
+    let follower = facts(&views[1]);
     assert_eq!((writer.standby, writer.read_only, writer.fenced, writer.timeline), (false, false, false, 1));
     assert!(writer.streaming && writer.received > 0 && writer.received == writer.replayed, "{writer:?}");
     assert_eq!((follower.standby, follower.fenced, follower.timeline), (true, false, 1));

@@ -200,7 +200,8 @@ pub mod zookeeper {
         let java = find("java", "default-jre-headless", &[]);
         let class_path = common::zookeeper::class_path(&[]);
         let launch: Launch = Box::new(move |net, n, size, directory| {
-            let (data, config) = (directory.join("data"), directory.join("zoo.cfg"));
+            let data = directory.join("data");
+            let config = directory.join("zoo.cfg");
             std::fs::create_dir_all(&data).unwrap();
             std::fs::write(data.join("myid"), (n + 1).to_string()).unwrap();
             let mut text = format!(
@@ -524,8 +525,8 @@ pub mod etcd {
         let config = inside(&fleet, "etcd", PORT, KEYS);
         let mut watch = Watch::start(&fleet.net, fleet.checker(), &config);
         watch.until(Standing::Degraded, LOST, PATIENCE);
-        let (endpoint, peer) =
-            (format!("{}:2379", fleet.address(0)), format!("--peer-urls=http://{}:2380", fleet.address(3)));
+        let endpoint = format!("{}:2379", fleet.address(0));
+        let peer = format!("--peer-urls=http://{}:2380", fleet.address(3));
         // etcd accepts no new member until its members have known each other for 5 s.
         until("etcd to take in a learner", PATIENCE, || {
             let mut add = fleet.net.on(fleet.checker(), "etcdctl");
@@ -1062,7 +1063,8 @@ mod vault {
     fn start(scratch: &Scratch) -> (Fleet, PathBuf) {
         let vault = find_conda("vault");
         find("curl", "curl", &[]);
-        let (key, token) = (scratch.path().join("key"), scratch.path().join("token"));
+        let key = scratch.path().join("key");
+        let token = scratch.path().join("token");
         let wanted = key.clone();
         let launch: Launch = Box::new(move |net, n, size, directory| {
             let url = |n: usize, port: u16| format!("{}:{port}", net.address(n));

@@ -36,14 +36,17 @@ struct Members {
 impl Members {
     async fn start(members: usize) -> Self {
         let answers = Arc::new(Mutex::new(vec![Answers::new(); members]));
-        let (mut ports, patience) = (Vec::new(), Arc::new(AtomicU64::new(0)));
+        let mut ports = Vec::new();
+        let patience = Arc::new(AtomicU64::new(0));
         for member in 0..members {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             ports.push(listener.local_addr().unwrap().port());
-            let (answers, patience) = (Arc::clone(&answers), Arc::clone(&patience));
+            let answers = Arc::clone(&answers);
+            let patience = Arc::clone(&patience);
             tokio::spawn(async move {
                 while let Ok((mut stream, _)) = listener.accept().await {
-                    let (answers, patience) = (Arc::clone(&answers), Arc::clone(&patience));
+                    let answers = Arc::clone(&answers);
+                    let patience = Arc::clone(&patience);
                     tokio::spawn(async move {
                         let mut request = vec![0; 4096];
                         let n = stream.read(&mut request).await.unwrap_or(0);
@@ -200,7 +203,8 @@ async fn cockroachdb_with_a_minority_of_its_nodes() {
     nodes.tell(vec![node(5, 20, 0, 0); 5]);
     assert_eq!(watcher.settled().await.verdict, Quorum);
     let silent: Answers = [("/_status/vars", None)].into();
-    let (one, none) = (node(2, 50, 0, 0), silent);
+    let one = node(2, 50, 0, 0);
+    let none = silent;
     nodes.tell(vec![one.clone(), one, none.clone(), none.clone(), none]);
     let judged = watcher.settled().await;
     assert_eq!((judged.verdict, judged.evidence.margin), (Degraded, 0), "{}", judged.reason);
@@ -252,7 +256,8 @@ fn with_tablets(mut master: Answers, led: u64, leaderless: usize, under: usize) 
 async fn yugabytedb_in_every_state() {
     let masters = Members::start(3).await;
     let ports = masters.ports.clone();
-    let (leads, follows) = (Some("LEADER"), Some("FOLLOWER"));
+    let leads = Some("LEADER");
+    let follows = Some("FOLLOWER");
     let roles = [leads, follows, follows];
     let leader = || master(&ports, true, &roles);
     let follower = || master(&ports, false, &roles);

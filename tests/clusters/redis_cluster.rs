@@ -136,7 +136,8 @@ fn the_canary_follows_redirections() {
     (0..3).for_each(|host| scene.until_region(host, "healthy"));
     let at = |host: usize, command: &str| cli(&scene, &format!("-h {} {command}", scene.net.address(host)));
     let slot = at(0, "cluster keyslot b");
-    let (slot, ids) = (slot.trim(), [0, 1].map(|host| at(host, "cluster myid")));
+    let slot = slot.trim();
+    let ids = [0, 1].map(|host| at(host, "cluster myid"));
     at(1, &format!("cluster setslot {slot} importing {}", ids[0].trim()));
     at(0, &format!("cluster setslot {slot} migrating {}", ids[1].trim()));
     assert_eq!(at(0, "del {b}fra1").trim(), "1");

@@ -42,7 +42,7 @@ impl Fault {
             Self::MinorityFrozen => net.signal(2, Signal::STOP),
             Self::MajorityFrozen => (0..2).for_each(|host| net.signal(host, Signal::STOP)),
             Self::Partition => {
-                [(0, 1), (0, 2), (1, 2)].into_iter().for_each(|(one, other)| net.cut(one, other))
+                [(0, 1), (0, 2), (1, 2)].into_iter().for_each(|(one, other)| net.cut(one, other));
             }
             Self::MajorityKilled => (0..2).for_each(|host| net.signal(host, Signal::KILL)),
         }
@@ -188,13 +188,15 @@ fn postgresql_verdicts_match_the_truth() {
 #[test]
 #[ignore = "long: make test-long"]
 fn mariadb_verdicts_match_the_truth() {
-    let (net, kind) = (Net::start(4), Kind::mariadb());
+    let net = Net::start(4);
+    let kind = Kind::mariadb();
     let servers = Server::cluster_on(&kind, &[0, 1, 2].map(|n| net.host(n)));
     let addresses: Vec<_> = servers.iter().map(Server::address).collect();
     let keys = format!("user: pointsman\npassword: {{file: {:?}}}", servers[0].password_file("points"));
     let members: Vec<_> = addresses.iter().map(ToString::to_string).collect();
     compare(&net, "mysql", &keys, &members, OF_ONE_WRITER, |n| {
-        let (host, port) = (format!("-h{}", addresses[n].host), format!("-P{}", addresses[n].port));
+        let host = format!("-h{}", addresses[n].host);
+        let port = format!("-P{}", addresses[n].port);
         let write = "INSERT INTO shop.orders (note) VALUES ('')";
         client(&net, &["mariadb", "--no-defaults", &host, &port, "-ushop", "-papples", "-e", write]).is_some()
     });

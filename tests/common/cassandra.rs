@@ -241,8 +241,10 @@ auto_snapshot: false
     /// Runs a query on a node, from the node's own host. `None`: the login failed, or the answer took too long.
     pub fn ask(&self, net: &Net, n: usize, who: (&str, &str), what: &str, level: Level) -> Option<Answer> {
         let address = HostPort { host: net.address(n), port: PORT };
-        let (user, password) = (who.0.to_owned(), Secret::new(who.1.to_owned()));
-        let (what, trust) = (what.to_owned(), self.trust.clone());
+        let user = who.0.to_owned();
+        let password = Secret::new(who.1.to_owned());
+        let what = what.to_owned();
+        let trust = self.trust.clone();
         let asking = net.within(n, async move {
             let contact = &mut Contact::new(Duration::from_secs(15));
             let target = Target { address: &address, tls: trust.as_ref(), plain: Some((&user, &password)) };

@@ -45,8 +45,11 @@ pub struct Client {
 
 impl Client {
     pub fn start(server: SocketAddr, names: &[&'static str]) -> Self {
-        let (stop, seen) = (Arc::<AtomicBool>::default(), Arc::<Mutex<Vec<Seen>>>::default());
-        let (stopped, noted, names) = (Arc::clone(&stop), Arc::clone(&seen), names.to_vec());
+        let stop = Arc::<AtomicBool>::default();
+        let seen = Arc::<Mutex<Vec<Seen>>>::default();
+        let stopped = Arc::clone(&stop);
+        let noted = Arc::clone(&seen);
+        let names = names.to_vec();
         let thread = std::thread::spawn(move || {
             while !stopped.load(Ordering::Relaxed) {
                 for name in &names {

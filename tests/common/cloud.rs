@@ -19,7 +19,8 @@ impl Cloud {
     /// Starts BIND with these records, which have a TTL of 2 s.
     pub fn start(records: &str) -> Self {
         let binary = find("named", "bind9", &["/usr/sbin"]);
-        let (scratch, port) = (Scratch::new("cloud"), ports::free_for_both());
+        let scratch = Scratch::new("cloud");
+        let port = ports::free_for_both();
         let directory = scratch.path().display().to_string();
         let config = format!(
             "\

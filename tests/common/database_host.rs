@@ -57,7 +57,8 @@ impl DatabaseHost {
 
     /// The same with the address at which the agent listens.
     pub fn start_at(server: &Postgres, listen: SocketAddr) -> Self {
-        let (data, programs) = (server.data().to_owned(), server.binaries().to_owned());
+        let data = server.data().to_owned();
+        let programs = server.binaries().to_owned();
         let directory = data.with_extension("host");
         for path in [&directory, &directory.join("work")] {
             fs::create_dir(path).unwrap();
@@ -71,7 +72,8 @@ impl DatabaseHost {
         for name in ["pg_ctl", "psql", "pg_rewind", "pg_basebackup", "pg_receivewal", "pg_waldump"] {
             write(name, &WRAPPER.replace("PROGRAMS", programs.to_str().unwrap()));
         }
-        let (address, here) = (server.target().address, directory.display());
+        let address = server.target().address;
+        let here = directory.display();
         let control = format!("{here}/pg_ctl, -D, {}, -l, {here}/server.log", data.display());
         let file = format!(
             "cluster: db\nserver: {address}\nwork: work\nstop: [{control}, stop]\nstart: [{control}, start]\n\

@@ -107,7 +107,8 @@ impl Etcd {
     /// Starts a single member at a fixed address of loopback, empty or from a snapshot.
     pub fn start_at(address: &str, port: u16, snapshot: Option<&Path>) -> Self {
         let mut etcd = Self::prepare(vec![Host::here()], find("etcd", "etcd-server", &[]), None, &[]);
-        (etcd.members[0].host.address, etcd.members[0].client) = (address.to_owned(), port);
+        etcd.members[0].host.address = address.to_owned();
+        etcd.members[0].client = port;
         snapshot.into_iter().for_each(|snapshot| etcd.unpack(snapshot));
         etcd.start_all()
     }
@@ -134,7 +135,8 @@ impl Etcd {
 
     /// Creates the data directory of the only member from a snapshot.
     fn unpack(&self, snapshot: &Path) {
-        let (peer, data) = (self.members[0].peer_url(), self.directory(0).join("data"));
+        let peer = self.members[0].peer_url();
+        let data = self.directory(0).join("data");
         let mut restore = self.etcdctl(0);
         restore.args(["snapshot", "restore"]).arg(snapshot).arg("--data-dir").arg(data);
         restore.args(["--name", "m0", "--initial-cluster", &format!("m0={peer}")]);
@@ -154,7 +156,8 @@ impl Etcd {
     fn prepare(hosts: Vec<Host>, binary: PathBuf, tls: Option<Tls>, more: &'static [&'static str]) -> Self {
         find("etcdctl", "etcd-client", &[]);
         let member = |host| Member { host, client: ports::free(), peer: ports::free(), program: None };
-        let (members, scratch) = (hosts.into_iter().map(member).collect(), Scratch::new("etcd"));
+        let members = hosts.into_iter().map(member).collect();
+        let scratch = Scratch::new("etcd");
         Self { members, binary, scratch, tls, more, disks: false, has_learner: false, certificates: None }
     }
 
@@ -169,7 +172,8 @@ impl Etcd {
     /// Adds a member without a vote, and starts it. Authentication must still be off.
     pub fn add_learner(&mut self) {
         let member = Member { host: Host::here(), client: ports::free(), peer: ports::free(), program: None };
-        let (name, peer) = (format!("m{}", self.members.len()), format!("--peer-urls={}", member.peer_url()));
+        let name = format!("m{}", self.members.len());
+        let peer = format!("--peer-urls={}", member.peer_url());
         // etcd accepts no new member until its members have known each other for 5 s.
         until("etcd to add a learner", PATIENCE, || {
             self.ctl(0, &["member", "add", &name, "--learner", &peer]).0
@@ -181,7 +185,8 @@ impl Etcd {
 
     /// Starts a member, or restarts it with its old data.
     pub fn start_member(&mut self, n: usize) {
-        let (client, peer) = (self.url(n), self.members[n].peer_url());
+        let client = self.url(n);
+        let peer = self.members[n].peer_url();
         let cluster = self.members.iter().enumerate();
         let cluster: Vec<String> = cluster.map(|(n, member)| format!("m{n}={}", member.peer_url())).collect();
         let mut command = if self.disks { self.on_disk(n) } else { Command::new(&self.binary) };
@@ -221,7 +226,8 @@ impl Etcd {
     /// A command that mounts a private file system for a member, which lasts as long as the member, and then executes
     /// etcd.
     fn on_disk(&self, n: usize) -> Command {
-        let (directory, image) = (self.directory(n), self.scratch.path().join(format!("m{n}.img")));
+        let directory = self.directory(n);
+        let image = self.scratch.path().join(format!("m{n}.img"));
         if !image.exists() {
             std::fs::create_dir(&directory).unwrap();
             std::fs::File::create(&image).unwrap().set_len(256 << 20).unwrap();

@@ -31,10 +31,8 @@ impl Galera {
     /// Finds the programs.
     pub fn find(members: usize, arbitrator: bool) -> Self {
         find("rsync", "rsync", &[]);
-        let arbitrator = match arbitrator {
-            true => Some(find("garbd", "galera-arbitrator-4", &["/usr/bin"])),
-            false => None,
-        };
+        let arbitrator =
+            if arbitrator { Some(find("garbd", "galera-arbitrator-4", &["/usr/bin"])) } else { None };
         Self {
             server: find("mariadbd", "mariadb-server", &["/usr/sbin"]),
             provider: find("libgalera_smm.so", "galera-4", &["/usr/lib/galera"]),
@@ -87,7 +85,8 @@ impl Galera {
 
 impl System for Galera {
     fn start(&mut self, net: &Net, host: usize, directory: &Path) -> Vec<Program> {
-        let (own, log) = (directory.join(format!("n{host}")), directory.join(format!("n{host}.log")));
+        let own = directory.join(format!("n{host}"));
+        let log = directory.join(format!("n{host}.log"));
         let address = net.address(host);
         if host == self.members {
             let mut garbd = net.on(host, self.arbitrator.as_ref().unwrap().to_str().unwrap());

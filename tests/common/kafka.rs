@@ -50,7 +50,8 @@ impl Kafka {
 
     /// Starts a node on this machine's loopback.
     pub fn start_here() -> Self {
-        let (port, controllers) = (ports::free(), ports::free());
+        let port = ports::free();
+        let controllers = ports::free();
         Self::start_nodes(vec![Node { host: Host::here(), port, controllers, program: None }])
     }
 
@@ -67,7 +68,8 @@ impl Kafka {
 
     /// Creates a topic that every node has a replica of, as soon as the cluster is able to.
     pub fn create_topic(&self, name: &str, partitions: usize, more: &[&str]) {
-        let (partitions, replicas) = (partitions.to_string(), self.nodes.len().to_string());
+        let partitions = partitions.to_string();
+        let replicas = self.nodes.len().to_string();
         let topic = ["--create", "--if-not-exists", "--topic", name, "--partitions", &partitions];
         until("the topic to be there", START, || {
             self.topics(0, &[&topic[..], &["--replication-factor", &replicas], more].concat())
@@ -92,8 +94,8 @@ impl Kafka {
     }
 
     fn configure(&self, n: usize) {
-        let (address, controller) =
-            (self.address(n), |node: &Node| format!("{}:{}", node.host.address, node.controllers));
+        let address = self.address(n);
+        let controller = |node: &Node| format!("{}:{}", node.host.address, node.controllers);
         let voters = self.nodes.iter().enumerate();
         let voters: Vec<_> = voters.map(|(n, node)| format!("{n}@{}", controller(node))).collect();
         // Kafka's default, except for a single node on loopback, which must recover quickly after a kill.

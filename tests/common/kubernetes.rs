@@ -171,8 +171,8 @@ impl Kubernetes {
             lacks(&format!("{file} (run tests/install-tools-long.sh)"));
         };
         // It can be too large for a command line.
-        let (definition, body) =
-            (serde_yaml::from_str::<Value>(&text).unwrap(), self.directory().join("body"));
+        let definition = serde_yaml::from_str::<Value>(&text).unwrap();
+        let body = self.directory().join("body");
         std::fs::write(&body, definition.to_string()).unwrap();
         let path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
         let created: Value =

@@ -29,7 +29,8 @@ impl Moto {
     pub fn start() -> Self {
         let programs = cache().join("moto/bin");
         find("moto_server", "moto (run tests/install-tools.sh)", &[programs.to_str().unwrap()]);
-        let (scratch, python) = (Scratch::new("moto"), programs.join("python"));
+        let scratch = Scratch::new("moto");
+        let python = programs.join("python");
         // Under its own name, the script would shadow the `moto` package that it imports.
         let script = scratch.path().join("aws.py");
         std::fs::write(&script, include_str!("moto.py")).unwrap();
@@ -54,7 +55,9 @@ impl Moto {
         let made = moto.ask(&["prepare"]);
         let text = |value: &Value| value.as_str().unwrap().to_owned();
         let key = |user: &str| [text(&made[user][0]), text(&made[user][1])];
-        (moto.changes, moto.reads, moto.zone) = (key("changes"), key("reads"), text(&made["zone"]));
+        moto.changes = key("changes");
+        moto.reads = key("reads");
+        moto.zone = text(&made["zone"]);
         moto
     }
 

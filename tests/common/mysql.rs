@@ -100,7 +100,8 @@ impl System for Mysql {
             let copied = Command::new("cp").arg("-r").arg(place.join("seed")).arg(&own).status().unwrap();
             assert!(copied.success());
         }
-        let (address, inside) = (net.address(host), format!("{}/n{host}", self.files.path().display()));
+        let address = net.address(host);
+        let inside = format!("{}/n{host}", self.files.path().display());
         let seeds: Vec<_> = (0..self.hosts).map(|host| format!("{}:33061", net.address(host))).collect();
         let mut server = net.on(host, self.server.to_str().unwrap());
         server.args([

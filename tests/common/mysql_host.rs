@@ -64,11 +64,13 @@ impl MysqlHost {
     }
 
     fn new(server: &Server, all: &[Server], tools: &Path) -> Self {
-        let (data, command) = (server.data(), server.command());
+        let data = server.data();
+        let command = server.command();
         let directory = data.with_extension("host");
         fs::create_dir_all(directory.join("work")).unwrap();
         let mut host = Self { directory, kind: server.kind.clone(), port: ports::free(), agent: None };
-        let (program, here) = (command.get_program(), host.directory.display());
+        let program = command.get_program();
+        let here = host.directory.display();
         let options =
             command.get_args().skip(1).map(|option| format!("{}\n", &option.to_str().unwrap()[2..]));
         let files = format!("data: {data:?}, program: {program:?}, options: my.cnf");
@@ -156,7 +158,7 @@ impl MysqlHost {
             Kind::Mariadb if hold => self.write("hold", ""),
             Kind::Mariadb => fs::remove_file(self.path("hold")).unwrap(),
             Kind::Mysql => {
-                drop(server.sql(&format!("SET GLOBAL clone_max_data_bandwidth = {}", u8::from(hold))))
+                drop(server.sql(&format!("SET GLOBAL clone_max_data_bandwidth = {}", u8::from(hold))));
             }
         }
     }

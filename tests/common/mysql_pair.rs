@@ -164,7 +164,8 @@ impl Server {
 
     /// Starts the server without waiting.
     pub fn launch(&mut self) {
-        let (mut server, log) = (self.command(), self.log());
+        let mut server = self.command();
+        let log = self.log();
         self.program =
             Some(self.host.run(|| Program::start(&mut server, "a database server", &log).may_stop()));
     }
@@ -251,9 +252,10 @@ impl Server {
 
     pub fn try_sql(&self, sql: &str) -> Result<String, String> {
         let output = self.client(sql).output().unwrap();
-        match output.status.success() {
-            true => Ok(String::from_utf8_lossy(&output.stdout).trim().replace('\t', "|")),
-            false => Err(String::from_utf8_lossy(&output.stderr).trim().to_owned()),
+        if output.status.success() {
+            Ok(String::from_utf8_lossy(&output.stdout).trim().replace('\t', "|"))
+        } else {
+            Err(String::from_utf8_lossy(&output.stderr).trim().to_owned())
         }
     }
 
@@ -374,12 +376,17 @@ pub struct Writer {
 
 impl Writer {
     fn start(server: &Server) -> Self {
-        let (stop, acknowledged) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
-        let (stopped, count) = (Arc::clone(&stop), Arc::clone(&acknowledged));
-        let (address, password) = (server.address(), server.password("apples"));
+        let stop = Arc::new(AtomicBool::new(false));
+        let acknowledged = Arc::new(AtomicUsize::new(0));
+        let stopped = Arc::clone(&stop);
+        let count = Arc::clone(&acknowledged);
+        let address = server.address();
+        let password = server.password("apples");
         let trust = TrustFiles::ca(Some(&server.ca()));
         let task = tokio::spawn(async move {
-            let (net, mut writes, mut n) = (Net::new(), Vec::new(), 0);
+            let net = Net::new();
+            let mut writes = Vec::new();
+            let mut n = 0;
             while !stopped.load(Ordering::Relaxed) {
                 let mut contact = Contact::new(Duration::from_secs(20));
                 let login =

@@ -158,7 +158,8 @@ impl Net {
     /// Drops this share of the packets to and from a host, at random.
     pub fn lose_packets(&self, host: usize, share: f64) {
         // Dropped on arrival, because a sender would be told of a packet that its own rules drop.
-        let (share, address) = (share.to_string(), self.address(host));
+        let share = share.to_string();
+        let address = self.address(host);
         for receiver in 0..self.names.len() - 1 {
             let side = if receiver == host { "-d" } else { "-s" };
             let random = ["-m", "statistic", "--mode", "random", "--probability", &share, "-j", "DROP"];
@@ -173,7 +174,8 @@ impl Net {
 
     /// Drops what one host sends to a port of another.
     pub fn cut_port(&self, from: usize, to: usize, port: u16) {
-        let (to, port) = (self.address(to), port.to_string());
+        let to = self.address(to);
+        let port = port.to_string();
         self.iptables(from, &["-A", "OUTPUT", "-d", &to, "-p", "tcp", "--dport", &port, "-j", "DROP"]);
     }
 

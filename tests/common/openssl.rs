@@ -15,7 +15,8 @@ pub struct Made {
 
 /// Makes certificates for `localhost` in several ways, some of which no client accepts.
 pub fn make(directory: &Path) -> Vec<Made> {
-    let (openssl, faketime) = (find("openssl", "openssl", &[]), find("faketime", "faketime", &[]));
+    let openssl = find("openssl", "openssl", &[]);
+    let faketime = find("faketime", "faketime", &[]);
     let at = |name: &str| directory.join(name);
     let run_with = |command: &mut Command, line: &str| {
         let output = command.current_dir(directory).args(line.split(' ')).output().unwrap();

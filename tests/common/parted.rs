@@ -54,14 +54,15 @@ pub fn in_every_way(net: &Net, daemon: &Daemon, goes_on: &str, mut recover: impl
 #[track_caller]
 fn until_it_stands(daemon: &Daemon, group: &str, regions: &[&str]) {
     let wanted = format!("{group}: {}", regions.join(" "));
-    let (start, mut since) = (now(), None);
+    let start = now();
+    let mut since = None;
     let mut seen = String::new();
     until(&wanted, PATIENCE + LASTING, || {
         std::thread::sleep(Duration::from_millis(100));
         let status = daemon.get("/v1/status");
         let word = |value: &serde_json::Value| value.as_str().unwrap_or("none").to_owned();
-        let (standing, reason) =
-            (word(&status["groups"][0]["standing"]), word(&status["groups"][0]["reason"]));
+        let standing = word(&status["groups"][0]["standing"]);
+        let reason = word(&status["groups"][0]["reason"]);
         let regions = status["regions"].as_array().unwrap().iter().map(|region| word(&region["health"]));
         let stands = format!("{standing}: {}", regions.collect::<Vec<_>>().join(" "));
         if seen != stands {

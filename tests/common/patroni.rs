@@ -53,7 +53,8 @@ impl Patroni {
     fn file(&self, net: &Net, host: usize, own: &Path) -> String {
         let stores = (0..self.hosts).map(|host| net.address(host).to_string()).collect();
         let address = net.address(host).to_string();
-        let (name, timing) = (format!("n{host}"), self.timing);
+        let name = format!("n{host}");
+        let timing = self.timing;
         Member { name, address, stores, rest: &self.rest, follows: None, timing }.file(own)
     }
 }
@@ -74,7 +75,8 @@ struct Member<'a> {
 impl Member<'_> {
     fn file(&self, own: &Path) -> String {
         let Self { name, address, rest, timing: Timing { ttl, loop_wait, retry_timeout }, .. } = self;
-        let (own, programs) = (own.display(), postgres_programs());
+        let own = own.display();
+        let programs = postgres_programs();
         let stores: Vec<_> = self.stores.iter().map(|store| format!("\"{store}:2379\"")).collect();
         let follows = self.follows.map_or_else(String::new, |host| {
             format!(
@@ -171,7 +173,8 @@ impl Region {
 
     pub fn start_store(&mut self) {
         let url = |port: u16| format!("http://{}:{port}", self.addresses[0]);
-        let (client, peer) = (url(2379), url(2380));
+        let client = url(2379);
+        let peer = url(2380);
         let mut etcd = Command::new(&self.binaries.0);
         etcd.env_remove("ETCDCTL_API")
             .args(["--name", "e", "--data-dir"])
@@ -314,7 +317,8 @@ impl System for Patroni {
         }
         let url = |host: usize, port: u16| format!("http://{}:{port}", net.address(host));
         let cluster: Vec<_> = (0..self.hosts).map(|host| format!("e{host}={}", url(host, 2380))).collect();
-        let (client, peer) = (url(host, 2379), url(host, 2380));
+        let client = url(host, 2379);
+        let peer = url(host, 2380);
         let mut etcd = net.on(host, self.etcd.to_str().unwrap());
         etcd.env_remove("ETCDCTL_API").args(["--name", &format!("e{host}"), "--data-dir"]);
         etcd.arg(directory.join(format!("e{host}")));

@@ -45,7 +45,8 @@ impl PatroniHost {
 
     /// Writes a file of the agent, or one that steers the [`WRAPPER`].
     pub fn write(&self, name: &str, text: &str) -> PathBuf {
-        let (new, path) = (self.directory.join("new"), self.directory.join(name));
+        let new = self.directory.join("new");
+        let path = self.directory.join(name);
         fs::write(&new, text).unwrap();
         fs::set_permissions(&new, fs::Permissions::from_mode(0o700)).unwrap();
         give_away(&new);

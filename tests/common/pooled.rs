@@ -74,7 +74,8 @@ impl Bouncer {
 
     /// `settings`: further lines of `pgbouncer.ini`.
     pub fn with_settings(followed: &Followed, pause_max: &str, settings: &str) -> Self {
-        let (program, scratch) = (find("pgbouncer", "pgbouncer", &["/usr/sbin"]), Scratch::new("pgbouncer"));
+        let program = find("pgbouncer", "pgbouncer", &["/usr/sbin"]);
+        let scratch = Scratch::new("pgbouncer");
         let at = scratch.path();
         let sockets = at.join("run");
         std::fs::create_dir(&sockets).unwrap();
@@ -108,7 +109,8 @@ impl Bouncer {
 
     /// Starts a second PgBouncer on the same port, which needs `so_reuseport`.
     pub fn twin(&self) -> Program {
-        let (at, program) = (self.scratch.path(), find("pgbouncer", "pgbouncer", &["/usr/sbin"]));
+        let at = self.scratch.path();
+        let program = find("pgbouncer", "pgbouncer", &["/usr/sbin"]);
         let settings = std::fs::read_to_string(at.join("pgbouncer.ini")).unwrap() + "unix_socket_dir =\n";
         std::fs::write(at.join("twin.ini"), settings).unwrap();
         let twin =
@@ -121,8 +123,8 @@ impl Bouncer {
 
     /// Restarts the agent with PgBouncer's Unix socket as its `address`.
     pub fn use_socket(&mut self) {
-        let (file, socket) =
-            (self.scratch.path().join("agent.yaml"), self.scratch.path().join("run/.s.PGSQL.6432"));
+        let file = self.scratch.path().join("agent.yaml");
+        let socket = self.scratch.path().join("run/.s.PGSQL.6432");
         std::fs::write(
             &file,
             std::fs::read_to_string(&file).unwrap().replace("127.0.0.1:6432", socket.to_str().unwrap()),

@@ -153,7 +153,8 @@ impl Postgres {
         give_away(scratch.path());
         let data = scratch.path().join(name);
         fill(&binaries, &data);
-        let (port, name) = (ports::free(), name.to_owned());
+        let port = ports::free();
+        let name = name.to_owned();
         let mut primary = Self { port, host, name, data, scratch, program: None, binaries };
         primary.configure(settings);
         primary.start();
@@ -161,7 +162,8 @@ impl Postgres {
     }
 
     fn configure(&self, settings: &[&str]) {
-        let (port, address) = (self.port, &self.host.address);
+        let port = self.port;
+        let address = &self.host.address;
         let mut lines = format!(
             "port = {port}\nlisten_addresses = '{address}'\nunix_socket_directories = ''\n\
              fsync = off\njit = off\nmax_connections = 40\nshared_buffers = 16MB\nwal_level = replica\nwal_log_hints = on\n\
@@ -467,7 +469,8 @@ impl Drop for Postgres {
 /// The ID of the System V shared memory segment that the server of a data directory has created, if it still exists.
 pub fn shared_memory(data: &Path) -> Option<String> {
     let file = std::fs::read_to_string(data.join("postmaster.pid")).ok()?;
-    let (pid, id) = (file.lines().next()?, file.lines().nth(6)?.split_whitespace().nth(1)?);
+    let pid = file.lines().next()?;
+    let id = file.lines().nth(6)?.split_whitespace().nth(1)?;
     // IDs are reused, so the creator must match too.
     (segment_creator(id)? == pid).then(|| id.to_owned())
 }
@@ -505,7 +508,8 @@ impl Writer {
     fn start(port: u16, user: &'static str, per_connection: usize) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let acknowledged = Arc::new(AtomicUsize::new(0));
-        let (stopped, count) = (Arc::clone(&stop), Arc::clone(&acknowledged));
+        let stopped = Arc::clone(&stop);
+        let count = Arc::clone(&acknowledged);
         let task = tokio::spawn(async move {
             let mut writes = Vec::new();
             let mut n = 0;
@@ -567,7 +571,8 @@ impl Pooler {
     /// Starts PgBouncer.
     pub fn before(server: &Postgres) -> Self {
         let program = find("pgbouncer", "pgbouncer", &["/usr/sbin"]);
-        let (port, directory) = (ports::free(), server.scratch.path());
+        let port = ports::free();
+        let directory = server.scratch.path();
         std::fs::write(
             directory.join("pgbouncer.users"),
             "\"pointsman\" \"points\"\n\"app\" \"apples\"\n\"web\" \"\"\n",

@@ -32,7 +32,8 @@ fn free_address() -> SocketAddr {
 impl Proxy {
     /// HAProxy in front of the servers of `eu-west` and `us-east`. `edit` may change the recipe.
     pub fn with_agent_check(agent: SocketAddr, servers: [SocketAddr; 2], edit: fn(String) -> String) -> Self {
-        let (address, relay) = (free_address(), free_address());
+        let address = free_address();
+        let relay = free_address();
         let replacements = [
             ("192.0.2.80:80", address.to_string()),
             ("192.0.2.53:8057", agent.to_string()),
@@ -62,8 +63,8 @@ impl Proxy {
     }
 
     fn haproxy(address: SocketAddr, text: &str) -> Self {
-        let (mut command, scratch) =
-            (Command::new(find("haproxy", "haproxy", &["/usr/sbin"])), Scratch::new("haproxy"));
+        let mut command = Command::new(find("haproxy", "haproxy", &["/usr/sbin"]));
+        let scratch = Scratch::new("haproxy");
         let text = text.replace("/run/haproxy", &scratch.path().display().to_string());
         let text = format!("global\n maxconn 200\n stats socket {}/stats\n{text}", scratch.path().display());
         let stats = scratch.path().join("stats");
@@ -75,9 +76,10 @@ impl Proxy {
 
     /// nginx in front of this port of `shop`. It asks the daemon directly; the outage suite covers Unbound.
     pub fn nginx(dns: SocketAddr, port: u16) -> Self {
-        let (mut command, scratch) =
-            (Command::new(find("nginx", "nginx", &["/usr/sbin"])), Scratch::new("nginx"));
-        let (address, at) = (free_address(), scratch.path().display());
+        let mut command = Command::new(find("nginx", "nginx", &["/usr/sbin"]));
+        let scratch = Scratch::new("nginx");
+        let address = free_address();
+        let at = scratch.path().display();
         let replacements = [
             ("192.0.2.80:80", address.to_string()),
             ("127.0.0.153:53", dns.to_string()),
@@ -110,8 +112,8 @@ impl Proxy {
 
     /// A column of HAProxy's statistics for a server.
     pub fn stat(&self, server: &str, column: &str) -> String {
-        let (mut socket, mut text) =
-            (UnixStream::connect(self.scratch.path().join("stats")).unwrap(), String::new());
+        let mut socket = UnixStream::connect(self.scratch.path().join("stats")).unwrap();
+        let mut text = String::new();
         socket.write_all(b"show stat\n").unwrap();
         socket.read_to_string(&mut text).unwrap();
         // Descriptions are quoted, and may contain commas.

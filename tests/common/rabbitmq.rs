@@ -91,7 +91,8 @@ impl Rabbitmq {
 
     /// Starts a node, or restarts it with its old data.
     pub fn start_node(&mut self, net: &Net, n: usize) {
-        let (address, directory) = (net.address(n), self.scratch.path().join(format!("n{n}")));
+        let address = net.address(n);
+        let directory = self.scratch.path().join(format!("n{n}"));
         std::fs::create_dir_all(directory.join("log")).unwrap();
         std::fs::write(directory.join("plugins"), "[rabbitmq_management].\n").unwrap();
         let peers: String = (0..self.nodes.len())
@@ -176,7 +177,8 @@ disk_free_limit.absolute = 10MB
     /// Sends a request to a node's management API, from the node's own host.
     pub fn api(&self, net: &Net, n: usize, method: &str, path: &str, body: &str) -> String {
         const GUEST: &str = "authorization: Basic Z3Vlc3Q6Z3Vlc3Q=\r\n";
-        let (place, path) = (format!("{}:{MANAGEMENT}", net.address(n)), format!("/api/{path}"));
+        let place = format!("{}:{MANAGEMENT}", net.address(n));
+        let path = format!("/api/{path}");
         net.host(n).run(|| http::request(&place, method, &path, GUEST, body)).unwrap_or_default().1
     }
 }

@@ -24,8 +24,10 @@ impl Redis {
 impl System for Redis {
     fn start(&mut self, net: &Net, host: usize, directory: &Path) -> Vec<Program> {
         let own = directory.join(format!("n{host}"));
-        let (server, sentinel) = (own.join("redis.conf"), own.join("sentinel.conf"));
-        let (address, first) = (net.address(host), net.address(0));
+        let server = own.join("redis.conf");
+        let sentinel = own.join("sentinel.conf");
+        let address = net.address(host);
+        let first = net.address(0);
         // Both programs rewrite their configuration files: a member that restarts keeps what it had.
         if !own.exists() {
             std::fs::create_dir(&own).unwrap();

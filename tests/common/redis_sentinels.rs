@@ -23,8 +23,10 @@ pub struct Sentinel {
 
 impl Sentinel {
     pub fn new(program: &Path) -> Self {
-        let (port, scratch) = (ports::free(), Scratch::new("sentinel"));
-        let (directory, user) = (scratch.path().display(), manual_line("user pointsman "));
+        let port = ports::free();
+        let scratch = Scratch::new("sentinel");
+        let directory = scratch.path().display();
+        let user = manual_line("user pointsman ");
         let text = format!("bind 127.0.0.1\nport {port}\ndir {directory}\nrequirepass s3cret\n{user}\n");
         std::fs::write(scratch.path().join("sentinel.conf"), text).unwrap();
         let mut sentinel = Self { process: None, program: program.to_owned(), port, scratch };

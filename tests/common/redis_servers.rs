@@ -52,7 +52,8 @@ impl Server {
     }
 
     pub fn new(program: &Path, more: &str) -> Self {
-        let (port, scratch) = (ports::free(), Scratch::new("redis"));
+        let port = ports::free();
+        let scratch = Scratch::new("redis");
         let text = format!(
             "bind 127.0.0.1\nport {port}\ndir {}\nrequirepass {PASSWORD}\nmasterauth {PASSWORD}\n{}\n\
              appendonly yes\nappendfsync always\nsave \"\"\nrepl-diskless-sync-delay 0\n\
@@ -103,7 +104,8 @@ impl Server {
 
     /// Starts a Sentinel that monitors this server.
     pub fn sentinel(&self) -> Program {
-        let (file, port) = (self.file("sentinel.conf"), ports::free());
+        let file = self.file("sentinel.conf");
+        let port = ports::free();
         let text = format!(
             "bind 127.0.0.1\nport {port}\ndir {}\nsentinel monitor shop 127.0.0.1 {} 2\n\
              sentinel auth-pass shop {PASSWORD}\n",
@@ -127,7 +129,8 @@ impl Server {
     pub fn info(&self, field: &str) -> String {
         // A fence that goes up meanwhile closes the connection.
         let first = Client::open(self.port).and_then(|mut client| client.ask("INFO"));
-        let (info, start) = (first.unwrap_or_else(|_| self.run("INFO")), format!("{field}:"));
+        let info = first.unwrap_or_else(|_| self.run("INFO"));
+        let start = format!("{field}:");
         info.lines().find_map(|line| line.strip_prefix(&start)).unwrap_or_default().to_owned()
     }
 
@@ -165,13 +168,17 @@ impl Server {
     /// An application that writes to this server, and keeps trying while it is refused.
     pub fn writer(&self) -> Writer {
         static NEXT: AtomicUsize = AtomicUsize::new(0);
-        let (port, stop, count) =
-            (self.port, Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
-        let (stopped, counted) = (stop.clone(), count.clone());
+        let port = self.port;
+        let stop = Arc::new(AtomicBool::new(false));
+        let count = Arc::new(AtomicUsize::new(0));
+        let stopped = stop.clone();
+        let counted = count.clone();
         let thread = std::thread::spawn(move || {
-            let (mut writes, mut client) = (Vec::new(), Client::open(port));
+            let mut writes = Vec::new();
+            let mut client = Client::open(port);
             while !stopped.load(Ordering::SeqCst) {
-                let (note, sent) = (format!("n{}", NEXT.fetch_add(1, Ordering::SeqCst)), now());
+                let note = format!("n{}", NEXT.fetch_add(1, Ordering::SeqCst));
+                let sent = now();
                 if client.as_mut().is_ok_and(|client| client.ask(&format!("SADD orders {note}")).is_ok()) {
                     writes.push(Write { sent, acknowledged: now(), note });
                     counted.fetch_add(1, Ordering::SeqCst);

@@ -348,7 +348,8 @@ stages:
 impl Drop for Replicated {
     fn drop(&mut self) {
         if std::thread::panicking() && self.daemon.runs() {
-            let (status, report) = (self.cli(&["status"]), self.cli(&["workflow", "report"]));
+            let status = self.cli(&["status"]);
+            let report = self.cli(&["workflow", "report"]);
             eprintln!("{status}\n{report}\nthe channel has received: {:#?}", self.messages());
         }
     }

@@ -51,7 +51,9 @@ impl<S: System> Scene<S> {
 
     /// Starts the daemon, and waits until it reports `quorum`.
     pub fn watch(&mut self) {
-        let (mut across, mut regions, mut answers) = (String::new(), String::new(), String::new());
+        let mut across = String::new();
+        let mut regions = String::new();
+        let mut answers = String::new();
         for host in 0..self.hosts() {
             let members = self.system.members(&self.net, host);
             across += &format!("        r{host}: {}\n", serde_json::to_string(&members).unwrap());

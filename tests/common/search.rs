@@ -106,7 +106,8 @@ cluster.fault_detection.leader_check.retry_count: 2
 
     /// The same with the security plugin, which requires TLS and logins.
     pub fn secured_home(self) -> PathBuf {
-        let (plain, home) = (self.home(), cache().join(format!("{}-{}-secured", self.name, self.version())));
+        let plain = self.home();
+        let home = cache().join(format!("{}-{}-secured", self.name, self.version()));
         shared::fill_once(&home, || self.install_security(&plain, &home));
         home
     }
@@ -145,7 +146,8 @@ cluster.fault_detection.leader_check.retry_count: 2
         let version = self.version();
         let javac = jdk("javac");
         let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/search");
-        let (lib, module) = (home.join("lib"), home.join("modules/transport-netty4"));
+        let lib = home.join("lib");
+        let module = home.join("modules/transport-netty4");
         for directory in [&lib, &module, &home.join("plugins")] {
             std::fs::create_dir_all(directory).unwrap();
         }

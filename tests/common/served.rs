@@ -17,7 +17,9 @@ impl Served {
     /// Starts the daemon on the host `site`. `options` are the lines of the cluster's configuration apart
     /// from its members.
     pub fn start(net: &Net, site: usize, name: &str, kind: &str, members: &[String], options: &str) -> Self {
-        let (mut across, mut regions, mut answers) = (String::new(), String::new(), String::new());
+        let mut across = String::new();
+        let mut regions = String::new();
+        let mut answers = String::new();
         for (n, member) in members.iter().enumerate() {
             across += &format!("        r{n}: [\"{member}\"]\n");
             regions += &format!("  r{n}: {{layers: {{quorum: [watched]}}}}\n");

@@ -67,7 +67,8 @@ impl Server {
     pub fn http_on(host: &Host, router: axum::Router) -> Self {
         let listener = host.run(|| std::net::TcpListener::bind((host.address.as_str(), 0))).unwrap();
         listener.set_nonblocking(true).unwrap();
-        let (address, listener) = (listener.local_addr().unwrap(), TcpListener::from_std(listener).unwrap());
+        let address = listener.local_addr().unwrap();
+        let listener = TcpListener::from_std(listener).unwrap();
         let connections = Arc::new(AtomicUsize::new(0));
         let count = Arc::clone(&connections);
         let listener = listener.tap_io(move |_| {

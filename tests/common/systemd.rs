@@ -33,7 +33,8 @@ impl Systemd {
         let script = "mount -t tmpfs tmpfs /run/systemd && mkdir /run/systemd/system && exec \"$0\" --user";
         let mut command = Command::new("/usr/bin/unshare");
         command.args(["--mount", "/bin/sh", "-c", script]).arg(systemd);
-        let (command, log) = (environment(&mut command, scratch.path()), scratch.path().join("log"));
+        let command = environment(&mut command, scratch.path());
+        let log = scratch.path().join("log");
         let program = host.run(|| Program::start(command, "systemd", &log));
         let started = Self { program, scratch };
         until("systemd to start", Duration::from_secs(20), || started.ctl(&["show", "--property=Version"]).0);

@@ -70,7 +70,8 @@ impl Unbound {
     fn start_with(modules: &str, authority: &str) -> Self {
         let binary = find("unbound", "unbound", &["/usr/sbin"]);
         let scratch = Scratch::new("unbound");
-        let (directory, port) = (scratch.path().display(), ports::free());
+        let directory = scratch.path().display();
+        let port = ports::free();
         // Only what an ordinary resolver does: it serves no expired answers and sets no minimum TTL.
         let config = format!(
             "server:

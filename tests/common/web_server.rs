@@ -20,10 +20,12 @@ impl WebServer {
     /// Starts nginx. `listeners`: each port with the rest of its `listen` directive. `more`: directives for all ports.
     /// `/` has a length, and `/chunked` has none.
     pub fn start(host: &Host, listeners: &[(u16, &str)], more: &str) -> Self {
-        let (binary, scratch) = (find("nginx", "nginx", &["/usr/sbin"]), Scratch::new("web"));
+        let binary = find("nginx", "nginx", &["/usr/sbin"]);
+        let scratch = Scratch::new("web");
         let listen = |(port, rest): &(u16, &str)| format!("listen {}:{port} {rest};", host.address);
         let listen: Vec<String> = listeners.iter().map(listen).collect();
-        let (at, listen) = (scratch.path().display(), listen.join("\n"));
+        let at = scratch.path().display();
+        let listen = listen.join("\n");
         let text = format!(
             "daemon off; worker_processes 1; pid {at}/pid; error_log {at}/error.log info;
             events {{ worker_connections 2000; }}
@@ -47,12 +49,13 @@ impl WebServer {
     }
 
     pub fn start_again(&mut self) {
-        let (at, mut command) = (self.scratch.path(), Command::new(&self.binary));
+        let at = self.scratch.path();
+        let mut command = Command::new(&self.binary);
         command.arg("-c").arg(at.join("nginx.conf")).arg("-p").arg(at);
         self.program = Some(self.host.run(|| Program::start(&mut command, "nginx", &at.join("output"))));
         let address = (self.host.address.as_str(), self.ports[0]);
         self.host.run(|| {
-            until("nginx", Duration::from_secs(30), || std::net::TcpStream::connect(address).is_ok())
+            until("nginx", Duration::from_secs(30), || std::net::TcpStream::connect(address).is_ok());
         });
     }
 

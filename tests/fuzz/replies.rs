@@ -33,7 +33,8 @@ fn replay(reply: &[u8], client: impl AsyncFnOnce(&mut Contact, &Net, &HostPort) 
             stream
         };
         runtime.block_on(async {
-            let (mut contact, net) = (Contact::new(PATIENCE), Net::new());
+            let mut contact = Contact::new(PATIENCE);
+            let net = Net::new();
             let (understood, _stream) = tokio::join!(client(&mut contact, &net, &address), server);
             assert!(!contact.deadline().over(), "the client hangs");
             understood.is_some()
@@ -44,7 +45,9 @@ fn replay(reply: &[u8], client: impl AsyncFnOnce(&mut Contact, &Net, &HostPort) 
 /// MySQL, Redis, MongoDB, Cassandra, and the values within replies.
 pub fn database(input: &[u8]) -> bool {
     let Some((client, reply)) = input.split_first() else { return false };
-    let (tls, user, password) = (None, "a", &Secret::new("b"));
+    let tls = None;
+    let user = "a";
+    let password = &Secret::new("b");
     match client % 5 {
         0 => replay(reply, async |contact, net, address| {
             let login = mysql::Login { address, user, password: None, tls };
@@ -103,7 +106,9 @@ fn value(bytes: &[u8]) -> bool {
 /// RabbitMQ, and Kafka with each kind of login.
 pub fn broker(input: &[u8]) -> bool {
     let Some((client, reply)) = input.split_first() else { return false };
-    let (tls, user, password) = (None, "a", &Secret::new("b"));
+    let tls = None;
+    let user = "a";
+    let password = &Secret::new("b");
     replay(reply, async |contact, net, address| {
         let mechanism = match client % 4 {
             0 => {
@@ -117,7 +122,8 @@ pub fn broker(input: &[u8]) -> bool {
         let login = mechanism.map(|mechanism| kafka::Login { mechanism, user, password });
         let mut broker =
             kafka::Broker::connect(contact, net, kafka::Target { address, tls, login }).await.ok()?;
-        let (metadata, min_isr) = (broker.metadata().await, broker.min_isr(&["t"]).await);
+        let metadata = broker.metadata().await;
+        let min_isr = broker.min_isr(&["t"]).await;
         metadata.and(min_isr).and(broker.quorum().await).ok().map(drop)
     })
 }

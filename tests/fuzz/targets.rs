@@ -96,8 +96,8 @@ pub fn zone_file(input: &[u8]) {
         owners.map(|owner| owner.name().to_ascii_lowercase()).collect()
     };
     let has_alias = !owners_of(&[RecordType::ALIAS]).is_empty();
-    let (direct, subtrees) =
-        (owners_of(&[RecordType::ALIAS, RecordType::CNAME]), owners_of(&[RecordType::DNAME]));
+    let direct = owners_of(&[RecordType::ALIAS, RecordType::CNAME]);
+    let subtrees = owners_of(&[RecordType::DNAME]);
     let may_reach_alias = |name: &[u8]| {
         let name = name.to_ascii_lowercase();
         let covers = |owner: &Vec<u8>| {
@@ -121,7 +121,8 @@ fn ask_for(table: &Table, name: &[u8], rtype: RecordType, may_reach_alias: bool)
     let Ok(name) = Name::from_wire(name) else { return };
     let asker = Asker { client: [192, 0, 2, 200].into(), transport: Transport::Tcp };
     let mut worker = WorkerState::new(fastrand::Rng::with_seed(1), 0);
-    let (mut whole, mut cut) = (vec![0; 65_535], vec![0; UDP_MAX]);
+    let mut whole = vec![0; 65_535];
+    let mut cut = vec![0; UDP_MAX];
     let query = ask(1, &name, rtype, Some(UDP_MAX as u16));
     let len = answer(&query, &mut whole, table, &asker, &mut worker).expect("a question gets an answer");
     let reply = Message::read(&whole[..len]).unwrap_or_else(|why| panic!("{why}: {name} {rtype}"));
@@ -151,7 +152,8 @@ pub fn is_signed_well(input: &[u8]) -> bool {
 
 /// A request with or without a TSIG signature: checked as it is, and again after it was signed here.
 pub fn tsig(input: &[u8]) {
-    let (key, keys) = (Arc::new(tsig_key()), TsigKeys::new([tsig_key()]));
+    let key = Arc::new(tsig_key());
+    let keys = TsigKeys::new([tsig_key()]);
     let found = Tsig::find(input);
     let checked = check(input, &keys, SIGNED_AT);
     match &checked {
@@ -163,7 +165,7 @@ pub fn tsig(input: &[u8]) {
         Checked::Malformed => {}
         Checked::Bad { .. } => assert!(matches!(found, Ok(Some(_)))),
     }
-    let refused = input.get(..HEADER_OCTETS).filter(|_| matches!(checked, Checked::Bad { .. }));
+    let refused = if matches!(checked, Checked::Bad { .. }) { input.get(..HEADER_OCTETS) } else { None };
     if let Some(header) = refused {
         let mut reply = [&header[..4], &[0; 8]].concat();
         checked.refusal(&mut reply, SIGNED_AT);
@@ -236,7 +238,8 @@ pub fn changes_something(input: &[u8]) -> bool {
     };
     let Ok(request) = UpdateMessage::read(input) else { return false };
     let Ok(changes) = evaluate(&apex, &request, &known) else { return false };
-    let (mut changed, mut updates) = (ZoneUpdates::default(), Updates::default());
+    let mut changed = ZoneUpdates::default();
+    let mut updates = Updates::default();
     for (name, set) in changes.iter().cloned() {
         changed.set(
             name.as_wire(),

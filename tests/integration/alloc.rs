@@ -113,7 +113,8 @@ fn no_answer_allocates() {
             .with_dns_runtime(Arc::new(zoo::dns_runtime("offer", "rate_limit: {responses_per_second: 3}"))),
         table.with_dns_runtime(Arc::new(zoo::dns_runtime("require", "unverified_udp_max: 512"))),
     ];
-    let (mut out, mut worker) = (vec![0; 65_535], WorkerState::new(fastrand::Rng::with_seed(3), NOW));
+    let mut out = vec![0; 65_535];
+    let mut worker = WorkerState::new(fastrand::Rng::with_seed(3), NOW);
     worker.limiter.prepare(&mut worker.rng);
     let before = ALLOCATIONS.get();
     for (query, table) in queries.iter().flat_map(|query| tables.iter().map(move |table| (query, table))) {
@@ -141,7 +142,8 @@ fn no_counted_answer_allocates() {
     let queries: Vec<_> = names
         .flat_map(|name| [1, 28, 5, 16, 33, 65, 255].map(|rtype| ask(1, &name, RecordType(rtype), None)))
         .collect();
-    let (mut out, mut worker) = (vec![0; 65_535], WorkerState::new(fastrand::Rng::with_seed(3), NOW));
+    let mut out = vec![0; 65_535];
+    let mut worker = WorkerState::new(fastrand::Rng::with_seed(3), NOW);
     let mut ledger = AnswerTotals::default();
     ledger.add(worker.tally.follow(&table).unwrap());
     // A flip makes a new table for the same configuration.
@@ -185,8 +187,8 @@ fn no_answer_of_a_nested_policy_allocates() {
             }
         }
     }
-    let (mut out, mut worker) =
-        (vec![0; 65_535], WorkerState::new(fastrand::Rng::with_seed(3), 1_800_000_000));
+    let mut out = vec![0; 65_535];
+    let mut worker = WorkerState::new(fastrand::Rng::with_seed(3), 1_800_000_000);
     let before = ALLOCATIONS.get();
     for (query, client) in queries.iter().cycle().take(queries.len() * 20) {
         let asker = Asker { client: *client, transport: Transport::Udp };
@@ -212,7 +214,8 @@ fn no_signed_answer_allocates() {
     let signing = Signing::new(plain.image(), &config.services, &keys, now).expect("there are keys");
     let parts = vec![signing.part(0, 1)];
     let signed = Arc::new(signing.finish(parts));
-    let (mut unions, services) = (Unions::default(), config.services.values());
+    let mut unions = Unions::default();
+    let services = config.services.values();
     let sealed = services
         .zip(plain.all_answers())
         .map(|(service, answers)| unions.compile(plain.image(), &signed, service, answers))
@@ -234,8 +237,8 @@ fn no_signed_answer_allocates() {
             }
         }
     }
-    let (mut out, mut worker) =
-        (vec![0; 65_535], WorkerState::new(fastrand::Rng::with_seed(3), 1_800_000_000));
+    let mut out = vec![0; 65_535];
+    let mut worker = WorkerState::new(fastrand::Rng::with_seed(3), 1_800_000_000);
     let mut pass = || {
         let before = ALLOCATIONS.get();
         for (query, transport) in &queries {

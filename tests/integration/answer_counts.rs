@@ -45,7 +45,8 @@ fn table(dns: &str, regions: &[&str], services: &[Service]) -> Table {
     for Service { name, records, .. } in services {
         let policy: Vec<_> = records.iter().map(|(region, _)| *region).collect();
         let answers: Vec<_> = records.iter().map(|(region, text)| format!("{region}: {text}")).collect();
-        let (policy, answers) = (policy.join(", "), answers.join(", "));
+        let policy = policy.join(", ");
+        let answers = answers.join(", ");
         let keys = format!("policy: {{failover: [{policy}]}}, answers: {{{answers}}}");
         writeln!(text, "  {name}: {{names: [{name}.example.com], {keys}}}").unwrap();
     }
@@ -53,9 +54,10 @@ fn table(dns: &str, regions: &[&str], services: &[Service]) -> Table {
     let (image, _) = Image::build(&[zoo::zone("example.com", ZONE)], &config).unwrap();
     let answers = config.services.iter().map(|(id, bound)| {
         let given = services.iter().find(|service| *service.name == **config.services.name(id)).unwrap();
-        let pick = match given.together {
-            true => Pick::All(bound.regions.clone()),
-            false => Pick::One(bound.regions.iter().map(|region| (*region, 1)).collect()),
+        let pick = if given.together {
+            Pick::All(bound.regions.clone())
+        } else {
+            Pick::One(bound.regions.iter().map(|region| (*region, 1)).collect())
         };
         Answers::compile(bound, &Audience::unlocated(bound), &Choice::of(pick, 20))
     });
@@ -80,7 +82,8 @@ fn serve(
         ledger.add(sheet);
     }
     let query = ask(1, &Name::parse(&format!("{name}.example.com")).unwrap(), rtype, None);
-    let (mut out, asker) = (vec![0; 4096], Asker { client: [192, 0, 2, 200].into(), transport });
+    let mut out = vec![0; 4096];
+    let asker = Asker { client: [192, 0, 2, 200].into(), transport };
     let len = answer(&query, &mut out, table, &asker, worker)?;
     Some(Message::read(&out[..len]).unwrap())
 }
@@ -107,7 +110,8 @@ fn an_answer_counts_for_each_region_whose_records_the_client_can_use() {
         service("unlisted", false, &[("eu", "192.0.2.4")]),
     ];
     let table = table("count_answers: {services: [one, both, front, big, one]}", &["eu", "us"], &services);
-    let (udp, a) = (Transport::Udp, RecordType::A);
+    let udp = Transport::Udp;
+    let a = RecordType::A;
     for (name, rtype, transport, expected) in [
         ("one", a, udp, "one/us"),
         ("one", a, Transport::Tcp, "one/us"),
@@ -129,7 +133,8 @@ fn an_answer_counts_for_each_region_whose_records_the_client_can_use() {
         ("big", a, Transport::Tcp, "big/eu"),
         ("unlisted", a, udp, ""),
     ] {
-        let (mut worker, mut ledger) = (worker(), AnswerTotals::default());
+        let mut worker = worker();
+        let mut ledger = AnswerTotals::default();
         for _ in 0..2 {
             serve((&table, &mut worker, &mut ledger), name, rtype, transport).unwrap();
         }
@@ -144,7 +149,8 @@ fn an_answer_counts_for_each_region_whose_records_the_client_can_use() {
 fn answers_that_the_rate_limit_withholds_do_not_count() {
     let services = [service("one", false, &[("eu", "192.0.2.1")])];
     let table = table("count_answers: {}, rate_limit: {responses_per_second: 5}", &["eu"], &services);
-    let (mut worker, mut ledger) = (worker(), AnswerTotals::default());
+    let mut worker = worker();
+    let mut ledger = AnswerTotals::default();
     let replies =
         (0..100).map(|_| serve((&table, &mut worker, &mut ledger), "one", RecordType::A, Transport::Udp));
     let received = replies.flatten().filter(|reply| !reply.sections[0].is_empty()).count();
@@ -159,7 +165,8 @@ fn rates_cover_the_last_minute() {
     let services = [service("both", true, &[("eu", "192.0.2.1"), ("us", "192.0.2.2")])];
     let table = table("count_answers: {}", &["eu", "us"], &services);
     let layout = table.dns_runtime().counter_layout.as_ref();
-    let (mut worker, mut ledger) = (worker(), AnswerTotals::default());
+    let mut worker = worker();
+    let mut ledger = AnswerTotals::default();
     assert!(!ledger.is_due(None, at(1000)));
     for second in 1000..1200 {
         for _ in 0..if second < 1100 { 3 } else { 1 } {
@@ -203,7 +210,8 @@ fn counts_follow_names_through_reloads() {
         let dns = format!("count_answers: {{series_max: {SERIES_MAX}}}");
         (Arc::new(table(&dns, &regions, &services)), pairs)
     };
-    let (mut rng, mut ledger) = (Rng::with_seed(6), AnswerTotals::default());
+    let mut rng = Rng::with_seed(6);
+    let mut ledger = AnswerTotals::default();
     let (first, _) = random_table();
     let mut threads: Vec<_> = (0..3).map(|_| (worker(), Arc::clone(&first))).collect();
     let mut received: BTreeMap<(String, &str), u64> = BTreeMap::new();

@@ -208,9 +208,10 @@ fn run(config: &Config, failure: Failure, seed: u64) -> Outcome {
                 continue;
             }
             withdrawn.insert(flip.region);
-            match down.contains(&flip.region) {
-                true => drop(outcome.withdrawn_after.get_or_insert(at.saturating_sub(begins))),
-                false => outcome.wrongly += 1,
+            if down.contains(&flip.region) {
+                outcome.withdrawn_after.get_or_insert(at.saturating_sub(begins));
+            } else {
+                outcome.wrongly += 1;
             }
         }
         let late = Duration::from_secs(HEALS - 1);
@@ -280,9 +281,10 @@ fn a_site_is_blind_only_when_its_own_network_fails() {
                 sum.stuck += u32::from(outcome.stuck);
                 sum.slowest = sum.slowest.max(outcome.withdrawn_after.unwrap_or_default());
             }
-            let slowest = match sum.slowest.is_zero() {
-                true => "-".to_owned(),
-                false => format!("{:.1} s", sum.slowest.as_secs_f64()),
+            let slowest = if sum.slowest.is_zero() {
+                "-".to_owned()
+            } else {
+                format!("{:.1} s", sum.slowest.as_secs_f64())
             };
             let _ = writeln!(
                 table,
@@ -365,9 +367,10 @@ fn a_blind_site_reports_it_and_freezes_its_answers() {
     let mut now = Now { mono: Mono(Duration::from_secs(100)), wall: Timestamp::UNIX_EPOCH };
     let mut see = |heard: bool| {
         for check in config.checks.ids() {
-            let finding = match heard {
-                true => Finding::Pass("connected".to_owned()),
-                false => Finding::Fail("no connection".to_owned()),
+            let finding = if heard {
+                Finding::Pass("connected".to_owned())
+            } else {
+                Finding::Fail("no connection".to_owned())
             };
             daemon.sample(
                 &Sample { check, finding, took: Duration::ZERO, heard, dated: false, replied: false },

@@ -59,7 +59,8 @@ impl Changes<'_> {
     }
 
     fn change(&mut self, value: &Node) {
-        let (at, text) = (value.place.span(), value.place.text());
+        let at = value.place.span();
+        let text = value.place.text();
         if text.is_empty() || text.contains('\n') {
             return;
         }
@@ -230,7 +231,8 @@ fn common_wrong_guesses_get_a_hint_and_secrets_are_not_echoed() {
         let service = format!("    policy: a\n    answers: {{a: {answer}}}\n    {more}");
         format!("{}\nregions: {{a: {{}}}}\nservices:\n  www:\n{service}", zone(""))
     };
-    let (named, address) = ("names: [www.example.com]", "192.0.2.1");
+    let named = "names: [www.example.com]";
+    let address = "192.0.2.1";
     let key = |secret: &str| format!("keys: {{k: {{algorithm: hmac-sha256, secret: {secret}}}}}\n");
     for (text, fix) in [
         (www("names:\n      - *.apps.example.com", address), "in quotes"),

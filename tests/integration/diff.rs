@@ -197,7 +197,8 @@ type Seen = BTreeMap<Vec<String>, f64>;
 fn ask(table: &Table, name: &str, client: &str, draws: usize) -> Seen {
     let query = ask_by_edns(1, &Name::parse(name).unwrap(), RecordType::A, None);
     let asker = Asker { client: client.parse().unwrap(), transport: Transport::Udp };
-    let (mut worker, mut out) = (WorkerState::new(Rng::with_seed(7), 0), [0; 512]);
+    let mut worker = WorkerState::new(Rng::with_seed(7), 0);
+    let mut out = [0; 512];
     let mut responses: BTreeMap<Vec<u8>, usize> = BTreeMap::new();
     for _ in 0..draws {
         let octets = answer(&query, &mut out, table, &asker, &mut worker).unwrap();
@@ -278,7 +279,8 @@ fn concerns(change: &AnswerChange, setups: [&Setup; 2], name: &str, client: &str
 fn reported_changes_are_those_that_queries_show() {
     const STEPS: usize = 50;
     let home = Home::new("random");
-    let (mut cases, mut changed) = (0, 0);
+    let mut cases = 0;
+    let mut changed = 0;
     for seed in 0..u64::from(times(2)) {
         let mut rng = Rng::with_seed(seed);
         // In every other chain a region is already down.
@@ -290,7 +292,8 @@ fn reported_changes_are_those_that_queries_show() {
             (0..rng.u8(1..4)).for_each(|_| model.mutate(&mut rng));
             let (_, conditions) = run(&old, down.as_slice());
             let new = compared(&model.write(&home), &old, &conditions).setup;
-            let (diff, after) = (compare(&old, &new, &conditions), observe(&model, &new, down));
+            let diff = compare(&old, &new, &conditions);
+            let after = observe(&model, &new, down);
             for (&(lost, name, client), was) in &before {
                 let is = &after[&(lost, name, client)];
                 let case = || {
@@ -314,13 +317,14 @@ fn reported_changes_are_those_that_queries_show() {
                         changed += 1;
                     }
                     [] => {
-                        assert!(is_alike(was, is) || reported(None).into_iter().any(explains), "{}", case())
+                        assert!(is_alike(was, is) || reported(None).into_iter().any(explains), "{}", case());
                     }
                     _ => panic!("reported twice: {}", case()),
                 }
                 cases += 1;
             }
-            (old, before) = (new, after);
+            old = new;
+            before = after;
         }
     }
     assert!(cases >= 10_000 * times(2) && changed > cases / 20, "{changed} of {cases}");
@@ -333,7 +337,8 @@ fn a_reload_reports_only_the_services_that_it_may_have_changed() {
     let service = |name: &str, host: u8| {
         format!("  {name}: {{names: [{name}.x.test], policy: a, answers: {{a: 192.0.2.{host}}}}}\n")
     };
-    let (one, two) = (service("one", 1), service("two", 2));
+    let one = service("one", 1);
+    let two = service("two", 2);
     let now = Now { mono: Mono(Duration::from_secs(1)), wall: Timestamp::UNIX_EPOCH };
     let first = load(&format!("services:\n{one}{two}"));
     let mut daemon = Daemon::new(first, Restored::nothing(), Some("no store".into()), Rng::with_seed(1));
@@ -367,7 +372,8 @@ fn edited(
     edit: impl Fn(String) -> String,
     conditions: &TrafficConditions,
 ) -> (Diff, Vec<ChangeHazard>) {
-    let (old, new) = (Home::new(&format!("{name}-old")), Home::new(&format!("{name}-new")));
+    let old = Home::new(&format!("{name}-old"));
+    let new = Home::new(&format!("{name}-new"));
     let old = valid(sys::load_for_analysis(&old.write(SHOP, ""))).0;
     let path = new.write(SHOP, "");
     std::fs::write(&path, edit(std::fs::read_to_string(&path).unwrap())).unwrap();

@@ -137,8 +137,9 @@ impl Oracle<'_> {
             let is_cname =
                 |record: &&MessageRecord| record.rtype == RecordType::CNAME && record.owner == name;
             let target = lead.answers.iter().find(is_cname).map(|record| record.rdata.clone());
-            let Some(target) = target.filter(|_| rtype != RecordType::CNAME && passed.len() <= LINKS_MAX)
-            else {
+            let followed =
+                if rtype != RecordType::CNAME && passed.len() <= LINKS_MAX { target } else { None };
+            let Some(target) = followed else {
                 // A chain that is too long ends with the last link that the engine follows.
                 let cut_short = passed.len() > LINKS_MAX && !lead.answers.is_empty();
                 let last = if cut_short { Reply::default() } else { self.one(&name, rtype) };
@@ -344,7 +345,8 @@ fn record_of((owner, rtype, rdata): &Entry) -> MessageRecord {
 fn our_reply(table: &Table, name: &[u8], rtype: RecordType) -> Reply {
     let query = ask(1, &Name::from_wire(name).unwrap(), rtype, None);
     let asker = Asker { client: [127, 0, 0, 1].into(), transport: Transport::Tcp };
-    let (mut out, mut worker) = (vec![0; 65_535], WorkerState::new(fastrand::Rng::with_seed(1), 0));
+    let mut out = vec![0; 65_535];
+    let mut worker = WorkerState::new(fastrand::Rng::with_seed(1), 0);
     let len = answer(&query, &mut out, table, &asker, &mut worker).expect("it answers");
     let message = Message::read(&out[..len]).unwrap();
     for section in &message.sections {
@@ -458,7 +460,9 @@ fn agrees_with_hickory() {
 #[ignore = "long"]
 fn hickory_still_has_every_deviation() {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let (cases, mut runner, mut unmet) = (case(), TestRunner::deterministic(), BTreeSet::from(ALL));
+    let cases = case();
+    let mut runner = TestRunner::deterministic();
+    let mut unmet = BTreeSet::from(ALL);
     for _ in 0..10_000 {
         let met = compare(cases.new_tree(&mut runner).unwrap().current(), &runtime).unwrap();
         unmet.retain(|difference| !met.contains(difference));

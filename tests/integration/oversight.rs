@@ -89,7 +89,8 @@ impl Sites {
     }
 
     fn conclude(&mut self, site: usize) {
-        let (daemon, now) = (&mut self.daemons[site], self.now);
+        let daemon = &mut self.daemons[site];
+        let now = self.now;
         for call in daemon.conclude(now).calls {
             let (_, mut outcome) = self.world.call(&call).unwrap();
             if let (Outcome::Applied { outputs, .. }, Some(op)) = (&mut outcome, call.op.database()) {

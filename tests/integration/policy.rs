@@ -70,12 +70,11 @@ fn world(rng: &mut Rng) -> GeoWorld {
     };
     let mut list = BTreeMap::new();
     for _ in 0..40 {
-        let prefix = match rng.bool() {
-            true => Prefix::around(Ipv4Addr::from(0xc000_0000 | rng.u32(..) >> 8).into(), rng.u8(8..=32)),
-            false => {
-                let bits = 0x2001_0db8 << 96 | rng.u128(..) >> 32;
-                Prefix::around(Ipv6Addr::from(bits).into(), rng.u8(32..=64))
-            }
+        let prefix = if rng.bool() {
+            Prefix::around(Ipv4Addr::from(0xc000_0000 | rng.u32(..) >> 8).into(), rng.u8(8..=32))
+        } else {
+            let bits = 0x2001_0db8 << 96 | rng.u128(..) >> 32;
+            Prefix::around(Ipv6Addr::from(bits).into(), rng.u8(32..=64))
         };
         list.insert(prefix, rng.u8(0..4));
     }
@@ -260,7 +259,9 @@ fn drawn(answers: &Answers, client: &Client, rng: &mut Rng) -> (Vec<SetId>, u8) 
 #[test]
 fn no_policy_ever_leaves_a_name_empty() {
     let mut rng = Rng::with_seed(1);
-    let (mut read, mut is_silent, mut spared) = (0, 0, 0);
+    let mut read = 0;
+    let mut is_silent = 0;
+    let mut spared = 0;
     let mut by_rule = BTreeMap::<String, u32>::new();
     for round in 0..400 {
         let world = if round % 40 == 0 { Some(world(&mut rng)) } else { None }.unwrap_or_default();
@@ -328,7 +329,8 @@ fn no_policy_ever_leaves_a_name_empty() {
 #[test]
 fn a_decision_is_the_same_for_all_clients_in_its_scope() {
     let mut rng = Rng::with_seed(2);
-    let (mut checked, mut by_scope) = (0, BTreeMap::<u8, u32>::new());
+    let mut checked = 0;
+    let mut by_scope = BTreeMap::<u8, u32>::new();
     for _ in 0..12 {
         let world = world(&mut rng);
         for _ in 0..12 {
@@ -424,9 +426,10 @@ impl Bench {
         let (image, _) = Image::build(&zones, &config).unwrap_or_else(|wrong| panic!("{wrong}"));
         let audiences = Audience::of_all(&config.services, world).unwrap();
         let eligibility = config.regions.map(|region, _| Eligibility {
-            known: Some(match lost.contains(&&**config.regions.name(region)) {
-                true => Health::Unreachable,
-                false => Health::Healthy,
+            known: Some(if lost.contains(&&**config.regions.name(region)) {
+                Health::Unreachable
+            } else {
+                Health::Healthy
             }),
             unmeasured: false,
             drained: false,
@@ -450,7 +453,8 @@ impl Bench {
 
     /// For each region of the first service, why this client gets it or does not.
     fn explain(&self, client: &str) -> Vec<String> {
-        let (service, audience) = (&self.config.services[ServiceId(0)], &self.audiences[0]);
+        let service = &self.config.services[ServiceId(0)];
+        let audience = &self.audiences[0];
         let class = audience.class_of(&client.parse().unwrap()).number;
         let choice = decide(&self.config, service, audience, &self.state);
         let tree = &audience.trees()[usize::from(class)];
@@ -643,7 +647,8 @@ fn a_client_sticks_to_its_region() {
     );
     let mut quiet = Bench::new(&services, &[]);
     let mut lossy = Bench::new(&services, &["ap"]);
-    let (mut moved, mut shares) = (0, [0; 6]);
+    let mut moved = 0;
+    let mut shares = [0; 6];
     for n in 0..500u16 {
         let [a, b] = n.to_be_bytes();
         let network = format!("{}.{b}.0.0/16", 60 + a);

@@ -82,7 +82,8 @@ fn no_commit_is_lost_under_an_operator() {
 }
 
 fn play(run: fn(u64, bool) -> Report) {
-    let (mut reached, mut failed) = (BTreeMap::<&str, u64>::new(), Vec::new());
+    let mut reached = BTreeMap::<&str, u64>::new();
+    let mut failed = Vec::new();
     let count = seeds(SEEDS).count();
     for seed in seeds(SEEDS) {
         let report = run(seed, false);

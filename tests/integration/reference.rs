@@ -91,7 +91,9 @@ const SHARED: [(&str, &str); 2] = [("Timed<", "Schedule"), ("Framed<", "Frame")]
 fn shapes(path: &str) -> Vec<Shape> {
     let source = text(path);
     let mut shapes = Vec::new();
-    let (mut derived, mut closed, mut rename) = (false, false, None);
+    let mut derived = false;
+    let mut closed = false;
+    let mut rename = None;
     let mut is_stored = false;
     let mut open: Option<Shape> = None;
     for line in source.lines() {
@@ -118,7 +120,8 @@ fn shapes(path: &str) -> Vec<Shape> {
                     let name = name.to_owned();
                     open = Some(Shape { name, is_enum, closed, is_stored, ..Shape::default() });
                 }
-                (derived, closed) = (false, false);
+                derived = false;
+                closed = false;
             }
             Some(_) if line == "}" => shapes.extend(open.take()),
             Some(_) if words.starts_with("#[") => {
@@ -143,7 +146,8 @@ fn shapes(path: &str) -> Vec<Shape> {
         let words_of = |wanted: &dyn Fn(&str) -> bool| -> Vec<BTreeSet<String>> {
             shapes.iter().filter(|shape| wanted(&shape.name)).map(|shape| shape.words.clone()).collect()
         };
-        let (own, shared_words) = (words_of(&|name| owns.contains(name)), words_of(&|name| name == shared));
+        let own = words_of(&|name| owns.contains(name));
+        let shared_words = words_of(&|name| name == shared);
         for shape in &mut shapes {
             match shape.name.as_str() {
                 name if name == shared => shape.beside.clone_from(&own),
@@ -209,9 +213,10 @@ impl Found {
 
     /// Names that a type has and the reference never shows. A key counts only in a mapping that may be of this type.
     fn missing(&self, shape: &Shape) -> Vec<String> {
-        let shown: BTreeSet<&String> = match shape.is_enum {
-            true => self.words.iter().collect(),
-            false => self.mappings.iter().filter(|keys| shape.fits(keys)).flatten().collect(),
+        let shown: BTreeSet<&String> = if shape.is_enum {
+            self.words.iter().collect()
+        } else {
+            self.mappings.iter().filter(|keys| shape.fits(keys)).flatten().collect()
         };
         let absent = shape.words.iter().filter(|word| !shown.contains(word));
         absent.map(|word| format!("{}: {word}", shape.name)).collect()
@@ -349,7 +354,8 @@ fn a_key_that_is_not_shown_is_reported() {
 #[test]
 fn every_alert_links_to_its_runbook() {
     const PAGE: &str = "docs/operations/runbooks.md";
-    let (rules, runbooks) = (text("config/prometheus/alerts.yml"), text(PAGE));
+    let rules = text("config/prometheus/alerts.yml");
+    let runbooks = text(PAGE);
     let mut alerts = BTreeSet::new();
     for rule in rules.split("- alert: ").skip(1) {
         let name = rule.lines().next().unwrap();

@@ -23,7 +23,8 @@ fn work(name: &str, services: usize, regions: usize) -> u64 {
     }
     text.push_str("services:\n");
     for nth in 0..services {
-        let (one, other) = (nth % regions, (nth + 1) % regions);
+        let one = nth % regions;
+        let other = (nth + 1) % regions;
         let check =
             |octet| format!("{{service: [{{tcp: \"127.{octet}.{}.{}:80\"}}]}}", nth / 250, nth % 250 + 1);
         let _ = writeln!(
@@ -51,12 +52,14 @@ fn work(name: &str, services: usize, regions: usize) -> u64 {
 
 #[test]
 fn work_grows_linearly_with_services() {
-    let (few, many) = (work("services", 200, 4), work("services", 2000, 4));
+    let few = work("services", 200, 4);
+    let many = work("services", 2000, 4);
     assert!(many < few * 15, "{few} octets for 200 services, {many} for 2000");
 }
 
 #[test]
 fn work_grows_linearly_with_regions() {
-    let (few, many) = (work("regions", 400, 20), work("regions", 400, 200));
+    let few = work("regions", 400, 20);
+    let many = work("regions", 400, 200);
     assert!(many < few * 4, "{few} octets for 20 regions, {many} for 200");
 }

@@ -39,7 +39,8 @@ fn view(apex: &str, label: &str, text: &str) -> ZoneView {
 
 fn reply(table: &Table, client: &str, name: &Name, rtype: RecordType) -> Message {
     let asker = Asker { client: client.parse::<IpAddr>().unwrap(), transport: Transport::Tcp };
-    let (mut out, mut worker) = (vec![0; 65_535], WorkerState::new(fastrand::Rng::with_seed(1), 0));
+    let mut out = vec![0; 65_535];
+    let mut worker = WorkerState::new(fastrand::Rng::with_seed(1), 0);
     let len = answer(&ask(1, name, rtype, None), &mut out, table, &asker, &mut worker).expect("it answers");
     Message::read(&out[..len]).unwrap()
 }
@@ -110,7 +111,8 @@ fn clients_get_the_records_of_their_view() {
     let mut query = ask(1, &Name::parse("host.example.com").unwrap(), RecordType::A, Some(1232));
     zoo::add_subnet(&mut query, &"10.1.2.0/24".parse().unwrap());
     let asker = Asker { client: ANYBODY.parse().unwrap(), transport: Transport::Tcp };
-    let (mut out, mut worker) = (vec![0; 65_535], WorkerState::new(fastrand::Rng::with_seed(1), 0));
+    let mut out = vec![0; 65_535];
+    let mut worker = WorkerState::new(fastrand::Rng::with_seed(1), 0);
     let len = answer(&query, &mut out, &table, &asker, &mut worker).unwrap();
     assert!(Message::read(&out[..len]).unwrap().to_string().contains("192.0.2.1"));
     // A zone that is compiled again from what is served keeps its views.
@@ -170,8 +172,8 @@ fn a_view_is_answered_like_a_zone_of_its_own() {
         let whole = merged(&common, &view.records);
         let compiled = |zone: Zone| Image::with_services(&[zone], &Named::default()).unwrap().0;
         let seen = Table::new(Generation(1), compiled(common.with_views(vec![view])), Vec::new());
-        let (seen, alone) =
-            (seen.with_viewers(viewers.clone()), Table::new(Generation(1), compiled(whole), Vec::new()));
+        let seen = seen.with_viewers(viewers.clone());
+        let alone = Table::new(Generation(1), compiled(whole), Vec::new());
         for (name, rtype) in questions {
             let name = Name::parse(&name).unwrap();
             let [ours, theirs] = [&seen, &alone].map(|table| reply(table, OFFICE, &name, rtype));
@@ -184,8 +186,8 @@ fn a_view_is_answered_like_a_zone_of_its_own() {
                 panic!("a message has three sections")
             };
             let head = |message: &Message| (message.rcode(), message.flags);
-            let (ours, theirs) =
-                ((head(&ours), answer, authority), (head(&theirs), their_answer, their_authority));
+            let ours = (head(&ours), answer, authority);
+            let theirs = (head(&theirs), their_answer, their_authority);
             prop_assert_eq!(ours, theirs, "{} {}\n{}\n{}", name, rtype, text, inside);
             // Common records come without the addresses of names that only the view has.
             prop_assert!(

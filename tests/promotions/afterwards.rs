@@ -24,8 +24,8 @@ pub fn follow_alerts(
     writer: usize,
 ) -> Result<(), Flag> {
     for alert in list(&cluster.sites.get("/v1/status")["database_alerts"]) {
-        let (kind, advice) =
-            (text(&alert["kind"]), format!("{} {}", text(&alert["what"]), text(&alert["command"])));
+        let kind = text(&alert["kind"]);
+        let advice = format!("{} {}", text(&alert["what"]), text(&alert["command"]));
         match kind {
             "diverged_standbys" if alert["command"].is_string() => {
                 rebuild(cluster, history, kills, &advice, writer)?
@@ -68,14 +68,15 @@ fn rebuild(
     let region =
         cluster.servers.iter().position(|it| confirm.contains(&format!(" {}:", it.host.address))).unwrap();
     let order = find(r"workflow run( [\w-]+)+? --reason", advice).pop();
-    let has_worked = match order.filter(|_| !history.rebuilt[region]) {
-        Some(order) => {
+    let has_worked = match order {
+        Some(order) if !history.rebuilt[region] => {
             rejoin::run_by(&format!("{} repair", order.as_str()), cluster, history, kills, (region, writer))?
         }
-        None => {
+        _ => {
             if !history.rebuilt[region] {
                 cluster.rebuild(region, writer).unwrap();
-                (history.restored[region], history.rebuilt[region]) = (Some(now()), true);
+                history.restored[region] = Some(now());
+                history.rebuilt[region] = true;
             }
             within(PATIENCE, || cluster.sites.run(&format!("{confirm} --reason rebuilt")).succeeded())
         }
@@ -116,7 +117,10 @@ pub fn difference(cluster: &Cluster, writer: usize) -> Option<String> {
 pub fn check_archive(cluster: &Cluster, history: &mut History, writer: usize) -> Result<(), Flag> {
     // A restore or a promotion by hand puts a second history into the archive.
     let is_spoilt = (0..cluster.layout.regions).any(|region| history.was_tampered_with(region));
-    let Some(archive) = history.archive.take().filter(|_| !is_spoilt) else { return Ok(()) };
+    let Some(archive) = history.archive.take() else { return Ok(()) };
+    if is_spoilt {
+        return Ok(());
+    }
     match archive.lacked_rows(cluster, &cluster.servers[writer]) {
         Ok(lacked) if lacked.is_empty() => {
             history.events.insert("afterwards: the archive restores".to_owned())

@@ -96,7 +96,8 @@ fn directory(server: &Server) -> PathBuf {
 
 /// The entry of a server's agent in the daemon's configuration.
 pub fn entry(server: &Server) -> String {
-    let (address, here) = (&server.host.address, directory(server));
+    let address = &server.host.address;
+    let here = directory(server);
     let here = here.display();
     format!("{{url: 'https://{address}:{PORT}', ca: {here}/agent.pem, token: {{file: {here}/token}}}}")
 }
@@ -104,7 +105,8 @@ pub fn entry(server: &Server) -> String {
 impl Agent {
     /// Writes the agent's files.
     pub fn prepare(server: &Arc<Server>, slot: Option<&str>, log: PathBuf) -> Self {
-        let (here, kit) = (directory(server), Kit::of(server));
+        let here = directory(server);
+        let kit = Kit::of(server);
         fs::create_dir_all(here.join("work")).unwrap();
         let write = |name: &str, text: &str| {
             fs::write(here.join(name), text).unwrap();
@@ -142,7 +144,8 @@ impl Agent {
     }
 
     pub fn start(&self) {
-        let (here, host) = (directory(&self.server), &self.server.host);
+        let here = directory(&self.server);
+        let host = &self.server.host;
         // The server's user may not be allowed into the directory of the build.
         let binary = File::open(tested()).unwrap();
         let mut agent =

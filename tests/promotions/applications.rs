@@ -44,7 +44,9 @@ impl Applications {
     pub fn start(servers: &[Arc<Server>]) -> Self {
         let ledger = Arc::<Mutex<Ledger>>::default();
         let start = |server: &Arc<Server>| {
-            let (server, ledger, mut session) = (Arc::clone(server), Arc::clone(&ledger), None);
+            let server = Arc::clone(server);
+            let ledger = Arc::clone(&ledger);
+            let mut session = None;
             Background::repeat(move |_| sleep(write_once(&server, &mut session, &ledger)))
         };
         Self { _threads: servers.iter().map(start).collect(), ledger }

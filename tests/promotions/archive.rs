@@ -51,7 +51,8 @@ impl Archive {
     }
 
     fn configure(&mut self, server: &Server) {
-        let (repository, host) = (self.repository.path().display(), server.directory().display());
+        let repository = self.repository.path().display();
+        let host = server.directory().display();
         let text = format!(
             "[global]\nrepo1-path={repository}\nrepo1-bundle=y\ncompress-type=none\nlog-level-file=off\n\
              lock-path={host}\nspool-path={host}\n[db]\npg1-path={host}/data\npg1-socket-path={host}\n"

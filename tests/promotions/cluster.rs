@@ -35,7 +35,8 @@ impl Models {
         valkey::program();
         find("etcd", "etcd-server", &[]);
         find("etcdctl", "etcd-client", &[]);
-        let (net, logs) = (Net::start(1), Scratch::new("models"));
+        let net = Net::start(1);
+        let logs = Scratch::new("models");
         let host: Host = net.host(0);
         let [postgres, mariadb] = [Product::Postgres, Product::Mariadb]
             .map(|product| Server::new(product, 0, host.clone(), logs.path().join("log")));
@@ -75,13 +76,14 @@ impl<'a> Cluster<'a> {
         let etcd = |host| Etcd::start_on(&[net.host(host)]);
         let needs_store = layout.shares_store() || layout.product == Product::SpanningPatroni;
         let store = needs_store.then(|| etcd(layout.store_host()));
-        let regional = (0..layout.regions).filter(|_| layout.product == Product::RegionalPatroni);
+        let regional = if layout.product == Product::RegionalPatroni { 0..layout.regions } else { 0..0 };
         let regional_stores = regional.map(etcd).collect();
         let server =
             |region| Server::new(layout.product, region, net.host(region), story.log(REGIONS[region]));
         let servers: Vec<_> = (0..layout.regions).map(server).map(Arc::new).collect();
-        let url = store.as_ref().filter(|_| layout.shares_store()).map(|store| store.url(0));
-        let rejoining = || servers.iter().filter(|_| layout.product.has_agents());
+        let url = if layout.shares_store() { store.as_ref().map(|store| store.url(0)) } else { None };
+        let with_agents: &[_] = if layout.product.has_agents() { &servers } else { &[] };
+        let rejoining = || with_agents.iter();
         let agent = |server: &Arc<Server>| {
             let name = REGIONS[server.region];
             Agent::prepare(server, layout.slots.then_some(name), story.log(&format!("agent-{name}")))
@@ -98,7 +100,7 @@ impl<'a> Cluster<'a> {
             applications: Applications::start(&servers),
             agents,
             guards: Vec::new(),
-            _sentinels: servers.iter().filter(|_| layout.sentinels).map(sentinel).collect(),
+            _sentinels: if layout.sentinels { servers.iter().map(sentinel).collect() } else { Vec::new() },
             servers,
             mocks: Mocks::start(&net, layout, &story.log("channel")),
             store,
@@ -175,7 +177,8 @@ impl<'a> Cluster<'a> {
 
     /// Discards a region's data and makes its server a standby of the writer.
     pub fn rebuild(&self, region: usize, writer: usize) -> Result<(), String> {
-        let (server, writer) = (&self.servers[region], &self.servers[writer]);
+        let server = &self.servers[region];
+        let writer = &self.servers[writer];
         match self.layout.product {
             Product::Postgres => {
                 postgres::rebuild(server, writer, self.layout.slots.then_some(REGIONS[region]))

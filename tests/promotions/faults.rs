@@ -57,7 +57,8 @@ impl Injector<'_, '_> {
 
     /// `cause`: when the daemon last got a reason to start a workflow.
     fn wait_for(&mut self, moment: Moment, cause: f64) {
-        let (cluster, old) = (&mut *self.cluster, self.old);
+        let cluster = &mut *self.cluster;
+        let old = self.old;
         let deadline = (cause + REACTION).max(now() + 1.0);
         let poll = |happened: &mut dyn FnMut() -> bool| {
             while !happened() && now() < deadline {
@@ -107,7 +108,8 @@ impl Injector<'_, '_> {
     }
 
     fn inject(&mut self, step: &Step, region: usize) {
-        let (layout, server) = (self.cluster.layout, self.cluster.servers[region].clone());
+        let layout = self.cluster.layout;
+        let server = self.cluster.servers[region].clone();
         // The sites and etcd, and the other regions.
         let control = layout.regions..=layout.store_host();
         let others = (0..layout.regions).filter(|other| *other != region);
@@ -163,7 +165,8 @@ impl Injector<'_, '_> {
             }
             Fault::Move => {
                 let from = self.region(Target::Current);
-                let (from, to) = (REGIONS[from], REGIONS[self.next_to(from)]);
+                let to = REGIONS[self.next_to(from)];
+                let from = REGIONS[from];
                 self.cluster.applications.burst();
                 self.cluster
                     .sites

@@ -37,10 +37,13 @@ impl Guard {
         let mut command = command(server, configuration);
         command.env("NOTIFY_SOCKET", path).env("WATCHDOG_USEC", (WATCHDOG * 1e6).to_string());
         let stops = Arc::new(AtomicUsize::new(0));
-        let (server, counter) = (Arc::clone(server), Arc::clone(&stops));
+        let server = Arc::clone(server);
+        let counter = Arc::clone(&stops);
         let supervisor = Background::repeat(move |is_over| {
             let guard = server.host.run(|| Program::start(&mut command, "a guard", &log).may_exit());
-            let (mut message, mut ready, mut heard) = ([0; 1024], false, now());
+            let mut message = [0; 1024];
+            let mut ready = false;
+            let mut heard = now();
             while !is_over() && !guard.has_ended() {
                 match socket.recv(&mut message) {
                     Ok(length) => {

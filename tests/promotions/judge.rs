@@ -144,7 +144,8 @@ pub fn check_overlap(layout: Layout, history: &History, commits: &[Commit]) -> R
     for three in overlaps {
         found = true;
         if !accepted && !three.concat().iter().any(|commit| history.was_tampered_with(commit.region)) {
-            let (one, other) = (REGIONS[three[1][0].region], REGIONS[three[1][1].region]);
+            let one = REGIONS[three[1][0].region];
+            let other = REGIONS[three[1][1].region];
             let at = three[1][0].sent - history.began;
             return Err(Flag(Breach::TwoWriters, format!("{one} and {other}, {at:.1} s into the round")));
         }
@@ -168,7 +169,8 @@ pub fn check_loss(
         let own: Vec<&Commit> = lost.iter().filter(|commit| commit.region == region).collect();
         let Some(first) = own.first() else { continue };
         let flag = |breach| {
-            let (from, to) = (first.sent - history.began, own[own.len() - 1].sent - history.began);
+            let from = first.sent - history.began;
+            let to = own[own.len() - 1].sent - history.began;
             let details = format!(
                 "{} commits of {name} are missing, from {from:.1} s to {to:.1} s into the round",
                 own.len()
@@ -230,7 +232,8 @@ pub struct Rejoined {
 /// Checks that a server has the writer's data, and that all its other commits are saved. Returns their number.
 pub fn check_rejoin(name: &str, rejoined: &Rejoined) -> Result<usize, Flag> {
     let Rejoined { had, earlier, own, writers, saved, counted, is_allowed } = rejoined;
-    let (extra, lacked) = (own - writers, &(earlier & writers) - own);
+    let extra = own - writers;
+    let lacked = &(earlier & writers) - own;
     if !extra.is_empty() || !lacked.is_empty() {
         return Err(Flag(
             Breach::FalseStandby,

@@ -220,9 +220,12 @@ channels: {{on-call: {{webhook: {{url: 'http://{channel}:80/'}}}}}}
 
     /// The text of `failover.yaml`.
     pub fn workflow(self) -> String {
-        let reader = |position| match self.reader == position {
-            true => "  demote: {agent: database, spec: {cluster: db, role: reader}}\n",
-            false => "",
+        let reader = |position| {
+            if self.reader == position {
+                "  demote: {agent: database, spec: {cluster: db, role: reader}}\n"
+            } else {
+                ""
+            }
         };
         format!(
             "version: 1

@@ -68,7 +68,8 @@ struct Run {
 #[test]
 fn no_commit_is_lost_unannounced() {
     let setting = |name: &str, default| std::env::var(name).map_or(default, |value| value.parse().unwrap());
-    let (rounds, parallel) = (setting("ROUNDS", 2), setting("PARALLEL", 2));
+    let rounds = setting("ROUNDS", 2);
+    let parallel = setting("PARALLEL", 2);
     let models = Models::create();
     let run = Run {
         models,
@@ -138,7 +139,8 @@ impl Run {
             if number > 1 && !self.claim_round() {
                 break;
             }
-            let (began, plan) = (now(), plan::Plan::of(seed, number, layout));
+            let began = now();
+            let plan = plan::Plan::of(seed, number, layout);
             story.note(format!("==== round {number}: {plan}"));
             let result = round::play(&mut cluster, &plan, number == 1).and_then(|mut events| {
                 // The two rounds of `make test` have no time for it.

@@ -51,7 +51,8 @@ impl Mocks {
         let services: Vec<_> = (0..layout.regions).map(|region| listen(&net.host(region))).collect();
         let webhook = listen(&net.host(layout.test_host()));
         let messages = Arc::<Mutex<Vec<String>>>::default();
-        let (received, mut log) = (Arc::clone(&messages), std::fs::File::create(log).unwrap());
+        let received = Arc::clone(&messages);
+        let mut log = std::fs::File::create(log).unwrap();
         let thread = Background::repeat(move |_| {
             for service in &services {
                 while service.accept().is_ok() {}

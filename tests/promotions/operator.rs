@@ -58,7 +58,9 @@ fn give(cluster: &Cluster, history: &mut History, command: &str) -> Result<(), S
     if !output.succeeded() {
         return Err(output.to_string());
     }
-    if let Some(asking) = asking.filter(|_| command.contains("workflow approve")) {
+    if let Some(asking) = asking
+        && command.contains("workflow approve")
+    {
         let question = question(&asking);
         cluster.story.note(format!("approved: {question}"));
         history.approvals.push(Approval { execution: text(&asking["id"]).to_owned(), question });
@@ -85,8 +87,11 @@ pub fn restore_service(cluster: &Cluster, history: &mut History, mut approves: b
         servers.all(|server| server.is_barred() || !server.runs() || server.answers())
             && !cluster.sites.get("/v1/status").is_null()
     });
-    let (mut tried, mut refusal) = (BTreeMap::<Advice, usize>::new(), String::new());
-    let (mut last_action, mut good_since, mut seen) = (now(), None, Vec::new());
+    let mut tried = BTreeMap::<Advice, usize>::new();
+    let mut refusal = String::new();
+    let mut last_action = now();
+    let mut good_since = None;
+    let mut seen = Vec::new();
     let deadline = now() + 4.0 * PATIENCE;
     while now() < deadline && tried.values().sum::<usize>() < COMMANDS_MAX {
         crate::story::sleep(0.5);
@@ -96,9 +101,11 @@ pub fn restore_service(cluster: &Cluster, history: &mut History, mut approves: b
             }
             continue;
         }
-        let (executions, writers) = (cluster.sites.executions(), cluster.applications.writers());
+        let executions = cluster.sites.executions();
+        let writers = cluster.applications.writers();
         if good_since.take().is_some() || executions.iter().any(is_busy) || writers != seen {
-            (last_action, seen) = (now(), writers);
+            last_action = now();
+            seen = writers;
             continue;
         }
         // On a busy machine the daemon's probes time out. It cannot act or advise while that lasts.
@@ -165,7 +172,8 @@ fn has_alert(cluster: &Cluster) -> bool {
 /// Checks that a bad state which no execution deals with shows in the status, and has reached the channel.
 fn check_alert(cluster: &Cluster, history: &History) -> Result<(), Flag> {
     let alerted = within(GRACE, || {
-        let (writers, messages) = (cluster.applications.writers(), cluster.mocks.messages());
+        let writers = cluster.applications.writers();
+        let messages = cluster.mocks.messages();
         let mut messages = messages[history.earlier_messages..].iter();
         can_write_where_dns_points(cluster)
             || cluster.sites.executions().iter().any(is_open)
@@ -194,9 +202,12 @@ fn answers(execution: &Value, approves: bool) -> Vec<Advice> {
     };
     let offered = choices(execution);
     let matching = |verb| offered.iter().find(|command| command.starts_with(&format!("workflow {verb}")));
-    let answer = |command: &String| match command.starts_with("workflow approve") {
-        true => Advice::Approval(command.clone(), question(execution)),
-        false => Advice::Command(command.clone()),
+    let answer = |command: &String| {
+        if command.starts_with("workflow approve") {
+            Advice::Approval(command.clone(), question(execution))
+        } else {
+            Advice::Command(command.clone())
+        }
     };
     order.into_iter().filter_map(matching).map(answer).collect()
 }

@@ -105,7 +105,8 @@ impl Plan {
             Fault::Approve => layout.product != Product::SpanningPatroni,
             _ => true,
         });
-        let (approves, backwards) = (random.u8(..4) > 0, random.bool());
+        let approves = random.u8(..4) > 0;
+        let backwards = random.bool();
         let mut quirks = Quirk::choose(&mut random, layout);
         // Only a round without faults can show that `workflow ready` was right.
         if random.u8(..if quirks.is_empty() { 8 } else { 3 }) == 0 {

@@ -72,7 +72,10 @@ impl Quirk {
         };
         let mut quirks: Vec<Self> = contents.into_iter().filter(|_| random.u8(..3) == 0).collect();
         let has_obstacle = random.usize(..10) < obstacles.len().min(5);
-        quirks.extend(random.choice(obstacles).filter(|_| has_obstacle));
+        let obstacle = random.choice(obstacles);
+        if has_obstacle {
+            quirks.extend(obstacle);
+        }
         quirks
     }
 
@@ -130,7 +133,8 @@ pub struct Quirks {
 impl Quirks {
     /// With `may_evict`, a Valkey server without enough memory would destroy data instead of refusing writes.
     pub fn apply(cluster: &Cluster, all: &[Quirk], origin: usize, may_evict: bool) -> Self {
-        let (writer, mut unique) = (&cluster.servers[origin], Vec::new());
+        let writer = &cluster.servers[origin];
+        let mut unique = Vec::new();
         let at = |distance: usize| &cluster.servers[(origin + distance) % cluster.layout.regions];
         let run = |server: &Server, statements: &[&str]| server.sql(statements).unwrap();
         for quirk in all {
@@ -203,15 +207,17 @@ impl Quirks {
     /// Undoes what keeps a server from accepting writes or from catching up, and ends the two-phase commits.
     pub fn relax(&self, cluster: &Cluster) {
         cluster.applications.prepare(0);
-        for server in cluster.servers.iter().filter(|_| !self.all.is_empty()) {
-            within(PATIENCE, || server.answers() || !server.runs());
-            match server.product {
-                Product::Postgres => postgres::configure(server, "role", ""),
-                Product::Mariadb => mariadb::end_delay(server),
-                Product::Valkey => {
-                    drop(server.sql(&["CONFIG SET maxmemory 0 replica-priority 100", "CONFIG REWRITE"]))
+        if !self.all.is_empty() {
+            for server in cluster.servers.iter() {
+                within(PATIENCE, || server.answers() || !server.runs());
+                match server.product {
+                    Product::Postgres => postgres::configure(server, "role", ""),
+                    Product::Mariadb => mariadb::end_delay(server),
+                    Product::Valkey => {
+                        server.sql(&["CONFIG SET maxmemory 0 replica-priority 100", "CONFIG REWRITE"]);
+                    }
+                    Product::RegionalPatroni | Product::SpanningPatroni => {}
                 }
-                Product::RegionalPatroni | Product::SpanningPatroni => {}
             }
         }
     }
@@ -220,7 +226,8 @@ impl Quirks {
     pub fn remove_obstacles(&self, cluster: &Cluster, writer: usize) {
         for server in &cluster.servers {
             let _ = fs::remove_file(server.data().join(FILE_OF_ROOT));
-            let (link, log) = (server.data().join("pg_wal"), server.directory().join("wal"));
+            let link = server.data().join("pg_wal");
+            let log = server.directory().join("wal");
             if link.is_symlink() {
                 while_frozen(server, || {
                     fs::remove_file(&link).and_then(|()| fs::rename(&log, &link)).unwrap()

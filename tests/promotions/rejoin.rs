@@ -63,11 +63,12 @@ pub fn run_by(
     let mut had = cluster.servers[region].rows().unwrap_or_default();
     // A server that its guard keeps stopped cannot be read, but its application knows what it has committed.
     had.extend(history.lost_in(region));
-    let (began, name) = (now(), REGIONS[region]);
+    let began = now();
+    let name = REGIONS[region];
     let printed = cluster.sites.run(order);
     let newest = cluster.sites.executions().into_iter().rfind(|execution| execution["workflow"] == WORKFLOW);
-    let Some(id) = newest.filter(|_| printed.succeeded()).map(|execution| text(&execution["id"]).to_owned())
-    else {
+    let started = if printed.succeeded() { newest } else { None };
+    let Some(id) = started.map(|execution| text(&execution["id"]).to_owned()) else {
         return Ok(false);
     };
     let mut rejoin = Rejoin { cluster, history, region, id, questions: Vec::new() };
@@ -104,7 +105,8 @@ pub fn run_by(
     let outputs = &execution["stages"][0]["outputs"];
     cluster.story.note(format!("{name} has rejoined: {outputs}"));
     history.events.insert(format!("rejoin: {}", text(&outputs["method"])));
-    let (copies, mut named) = (kept::list(cluster, region), text(&outputs["saved"]).split_terminator(", "));
+    let copies = kept::list(cluster, region);
+    let mut named = text(&outputs["saved"]).split_terminator(", ");
     if let Some(path) = named.find(|path| !copies.contains(&PathBuf::from(path))) {
         return Err(Flag(Breach::UnsavedCommits, format!("{id} names {path}, which does not exist")));
     }
@@ -168,9 +170,11 @@ impl Rejoin<'_, '_> {
             _ => (&[Agent, Agent, Daemon, Both, Host], 30),
         };
         let victim = *random.choice(victims).unwrap();
-        let (region, delay) = (self.region, random.f64().powi(3) * 0.3);
+        let region = self.region;
+        let delay = random.f64().powi(3) * 0.3;
         let step = self.steps().len() + random.usize(..=steps);
-        let (deadline, mut attended) = (now() + PATIENCE, now());
+        let deadline = now() + PATIENCE;
+        let mut attended = now();
         while self.steps().len() < step {
             if now() > attended + 0.5 {
                 if !self.attend() || now() > deadline {
@@ -183,7 +187,8 @@ impl Rejoin<'_, '_> {
         sleep(delay);
         let step = self.steps().pop().unwrap_or_default();
         let Cluster { agents, servers, sites, story, .. } = &mut *self.cluster;
-        let (agent, server) = (agents.get(region).filter(|_| !matches!(victim, Daemon)), &servers[region]);
+        let agent = if !matches!(victim, Daemon) { agents.get(region) } else { None };
+        let server = &servers[region];
         story.note(format!("** {victim:?} is killed when {step}"));
         self.history
             .events

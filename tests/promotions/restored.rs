@@ -37,7 +37,8 @@ fn rejoin_after_restore(lost: u64, new: u64) -> Result<bool, Flag> {
     let story = Story::new(lost);
     let mut cluster = Cluster::start(LAYOUT, &models, &story);
     cluster.sites.kill_leader();
-    let (writer, replica) = (&cluster.servers[0], &cluster.servers[1]);
+    let writer = &cluster.servers[0];
+    let replica = &cluster.servers[1];
     writer.take_snapshot();
     commit(writer, 0..lost);
     assert!(within(PATIENCE, || cluster.follows(1, 0) && replica.has(1_000_000 + lost - 1)));

@@ -26,9 +26,9 @@ const RECOVERY: f64 = 3.0 * PATIENCE;
 pub fn play(cluster: &mut Cluster, plan: &Plan, is_first: bool) -> Result<Vec<String>, Flag> {
     let mut round = Round::new(cluster, plan);
     // Later rounds begin with the cluster that the previous round has repaired.
-    let old = match sole_writer(cluster).filter(|_| !is_first) {
-        Some(writer) => writer,
-        None => round.recover(cluster, true)?,
+    let old = match sole_writer(cluster) {
+        Some(writer) if !is_first => writer,
+        _ => round.recover(cluster, true)?,
     };
     if plan.quirks.contains(&Quirk::Archive) {
         round.history.archive = Some(Archive::create(cluster, &cluster.servers[old]).unwrap());
@@ -73,7 +73,8 @@ pub fn play(cluster: &mut Cluster, plan: &Plan, is_first: bool) -> Result<Vec<St
 pub fn crash(cluster: &mut Cluster, plan: &Plan) -> Result<(), Flag> {
     let mut round = Round::new(cluster, plan);
     let old = sole_writer(cluster).map_or_else(|| round.recover(cluster, true), Ok)?;
-    (round.history.damaged, round.history.failed[old]) = (true, Some(now()));
+    round.history.damaged = true;
+    round.history.failed[old] = Some(now());
     cluster.servers[old].kill();
     let is_replaced = within(PATIENCE, || {
         if !cluster.layout.unattended && round.history.approvals.is_empty() {
@@ -178,11 +179,12 @@ impl Round {
         if writer == self.history.quirks.origin && !self.history.quirks.unique.is_empty() {
             kept::take(cluster, &mut self.history, writer)?;
         }
-        let (history, origin) = (&self.history, self.history.quirks.origin);
+        let history = &self.history;
+        let origin = self.history.quirks.origin;
         let has_crashed =
             cluster.servers[origin].crashes() > self.crashes || history.started_as_standby[origin];
         let was_replaced = history.restored[origin].is_some() || history.discarded[origin];
-        let missing = history.quirks.missing(cluster, writer, has_crashed).filter(|_| !was_replaced);
+        let missing = if !was_replaced { history.quirks.missing(cluster, writer, has_crashed) } else { None };
         missing.map_or(Ok(()), |what| Err(Flag(Breach::Destroyed, what)))
     }
 

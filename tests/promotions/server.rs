@@ -234,9 +234,10 @@ fn end(state: &mut State, signal: Signal) {
     for signal in [signal, Signal::KILL] {
         let first = children(program.pid());
         state.crashes += usize::from(signal == Signal::KILL);
-        match signal == Signal::KILL {
-            true => kill_descendants(program.pid()),
-            false => first.iter().for_each(|pid| send(*pid, signal)),
+        if signal == Signal::KILL {
+            kill_descendants(program.pid())
+        } else {
+            first.iter().for_each(|pid| send(*pid, signal))
         }
         if first.is_empty() || has_ended_soon(&mut program) {
             break;

@@ -52,7 +52,8 @@ impl<'a> Sites<'a> {
         let configuration = layout.configuration(|host| net.address(host), store, agents);
         story.note(format!("{configuration}{}", layout.workflow()));
         let prepare = |site| {
-            let (daemon, log) = (Daemon::prepare("site"), story.log(&format!("site{site}")));
+            let daemon = Daemon::prepare("site");
+            let log = story.log(&format!("site{site}"));
             daemon.write("pointsman.yaml", &configuration);
             daemon.write("password", crate::valkey::PASSWORD);
             daemon.write("replica.password", crate::mariadb::REPLICA_PASSWORD);

@@ -68,7 +68,8 @@ pub fn create(server: &Server, writer: Option<&Server>) {
 
 /// Starts the Sentinel on a server's host. That of the first region monitors its server.
 pub fn start_sentinel(server: &Server, log: &Path) -> Program {
-    let (address, path) = (&server.host.address, server.directory().join("sentinel.conf"));
+    let address = &server.host.address;
+    let path = server.directory().join("sentinel.conf");
     let mut text = format!("bind {address}\nprotected-mode no\n");
     if server.region == 0 {
         text += &format!(

@@ -33,7 +33,8 @@ impl Pebble {
         let certificate = rcgen::CertificateParams::new(names).unwrap().self_signed(&key).unwrap();
         std::fs::write(file("server.pem"), certificate.pem()).unwrap();
         std::fs::write(file("server.key"), key.serialize_pem()).unwrap();
-        let (port, management) = (ports::free(), ports::free());
+        let port = ports::free();
+        let management = ports::free();
         let config = serde_json::json!({"pebble": {
             "listenAddress": format!("127.0.0.1:{port}"),
             "managementListenAddress": format!("127.0.0.1:{management}"),
@@ -49,7 +50,8 @@ impl Pebble {
         until("Pebble to listen", Duration::from_secs(20), || {
             std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()
         });
-        let (url, authority) = (format!("https://127.0.0.1:{port}/dir"), file("server.pem"));
+        let url = format!("https://127.0.0.1:{port}/dir");
+        let authority = file("server.pem");
         Self { url, authority, _program: program, scratch }
     }
 

@@ -180,7 +180,8 @@ async fn http_nothing_sent_is_not_applied() {
     let requests = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&requests);
     let tls = Server::start(move |stream| {
-        let (acceptor, count) = (acceptor.clone(), Arc::clone(&count));
+        let acceptor = acceptor.clone();
+        let count = Arc::clone(&count);
         async move {
             if let Ok(mut stream) = acceptor.accept(stream).await
                 && stream.read(&mut [0; 64]).await.is_ok_and(|n| n > 0)
@@ -416,7 +417,8 @@ async fn a_mail_server_takes_the_message() {
         common::lacks("python3-aiosmtpd");
     }
     let scratch = Scratch::new("mail");
-    let (port, log) = (ports::free(), scratch.path().join("log"));
+    let port = ports::free();
+    let log = scratch.path().join("log");
     let mut command = std::process::Command::new("/usr/bin/python3");
     command.args(["-u", "-m", "aiosmtpd", "-n", "-l", &format!("127.0.0.1:{port}")]);
     command.args(["-c", "picky.Handler", "stdout"]).current_dir(scratch.path());
@@ -594,7 +596,8 @@ async fn wait_waits() {
 
     // A `holds` condition may fail once or twice, but not three times in a row, and not at the end of the wait.
     let stays = |until: Until| {
-        let (holds, interval) = (Some(Box::new(until)), Duration::from_millis(50));
+        let holds = Some(Box::new(until));
+        let interval = Duration::from_millis(50);
         let time = Until::Elapsed(Duration::from_millis(300));
         Op::Wait(WaitOp { until: time, holds, interval, consecutive: 3, step: false })
     };

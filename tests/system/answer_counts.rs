@@ -18,7 +18,8 @@ fn config(count: &str, regions: [&str; 2], services: &[&str]) -> String {
         };
         format!("  {name}: {{names: [{name}.gtm.example.com], all_down: serve_all, {keys}}}\n")
     });
-    let (regions, services) = (regions.concat(), services.collect::<String>());
+    let regions = regions.concat();
+    let services = services.collect::<String>();
     complete(&format!(
         "dns: {{open_after: 1s, udp_threads: 2, resolvers: ['127.0.0.1:9'], {count}}}\nregions:\n{regions}services:\n{services}"
     ))
@@ -50,7 +51,8 @@ fn reloads_turn_the_counters_on_limit_the_series_and_turn_them_off() {
 
     reload(&daemon, &with("count_answers: {series_max: 2}"));
     assert_eq!(["www", "shop", "mail"].map(ask), [2, 1, 1]);
-    let (server, port) = (format!("@{}", daemon.dns().ip()), daemon.dns().port().to_string());
+    let server = format!("@{}", daemon.dns().ip());
+    let port = daemon.dns().port().to_string();
     let over_tcp = Command::new(dig).args([&server, "-p", &port, "+tcp", "www.gtm.example.com"]).output();
     assert!(over_tcp.unwrap().status.success());
     for command in ["query", "explain"] {
@@ -101,7 +103,8 @@ fn no_answer_is_lost_or_misplaced_by_reloads_under_load() {
                 before = now;
             }
         });
-        let (mut received, mut sent) = (0, 0);
+        let mut received = 0;
+        let mut sent = 0;
         while !reloads.is_finished() {
             sent += 1;
             received += crate::common::client::addresses(server, "shop.gtm.example.com").len() as u64;

@@ -127,7 +127,8 @@ stages:
     }
 
     fn start_agent(&mut self, n: usize) {
-        let (directory, mut command) = (self.site.daemon.directory(), binary());
+        let directory = self.site.daemon.directory();
+        let mut command = binary();
         command.args(["agent", "run", "--log", "json", "--bus"]).arg(directory.join("bus.yaml"));
         command.arg("--state").arg(directory.join(format!("agent{n}")));
         let log = directory.join(format!("agent{n}.log"));
@@ -257,8 +258,8 @@ async fn stages_go_over_kafka_and_happen_once() {
     // The agents pass the conformance test that third-party agents must pass.
     let file = bus.site.daemon.directory().join("bus.yaml");
     bus.agents[1] = None;
-    let (config, kill) =
-        (bus.site.daemon.config(), format!("kill -9 {}", bus.agents[0].as_ref().unwrap().pid()));
+    let config = bus.site.daemon.config();
+    let kill = format!("kill -9 {}", bus.agents[0].as_ref().unwrap().pid());
     let test = std::thread::spawn(move || {
         pointsman(&config, &["agent", "test", "--bus", file.to_str().unwrap(), "--restart", &kill])
     });
@@ -275,9 +276,11 @@ async fn the_example_agent_performs_a_repeated_call_once() {
     if !python.exists() {
         lacks("confluent-kafka (run tests/install-tools.sh)");
     }
-    let (kafka, etcd) = (Kafka::start_here(), Etcd::start(1));
+    let kafka = Kafka::start_here();
+    let etcd = Etcd::start(1);
     kafka.create_topic(TOPIC, 1, &[]);
-    let (broker, endpoint) = (kafka.address(0), etcd.url(0));
+    let broker = kafka.address(0);
+    let endpoint = etcd.url(0);
     let bus = format!(
         "{{kafka: {{brokers: [\"{broker}\"], topic: {TOPIC}}}, etcd: {{endpoints: [\"{endpoint}\"]}}"
     );

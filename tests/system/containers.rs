@@ -34,7 +34,8 @@ fn kubernetes_accepts_the_manifest_under_its_strictest_standard() {
     let labels = json!({"pod-security.kubernetes.io/enforce": "restricted"});
     kubernetes.ask("POST", "/api/v1/namespaces", &json!({"metadata": {"name": "dns", "labels": labels}}));
     for object in objects() {
-        let (version, kind) = (object["apiVersion"].as_str().unwrap(), object["kind"].as_str().unwrap());
+        let version = object["apiVersion"].as_str().unwrap();
+        let kind = object["kind"].as_str().unwrap();
         let api = if version == "v1" { "api" } else { "apis" };
         let path = format!("/{api}/{version}/namespaces/dns/{}s?fieldValidation=Strict", kind.to_lowercase());
         kubernetes.ask("POST", &path, &object);

@@ -135,9 +135,11 @@ struct Web {
 impl Web {
     fn start(address: &str, port: u16) -> Self {
         let listener = TcpListener::bind((address, port)).unwrap();
-        let (works, ended) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicBool::new(false)));
+        let works = Arc::new(AtomicBool::new(true));
+        let ended = Arc::new(AtomicBool::new(false));
         let web = Self { address: listener.local_addr().unwrap(), works, ended };
-        let (works, ended) = (Arc::clone(&web.works), Arc::clone(&web.ended));
+        let works = Arc::clone(&web.works);
+        let ended = Arc::clone(&web.ended);
         std::thread::spawn(move || {
             for mut stream in listener.incoming().flatten() {
                 if ended.load(Ordering::Relaxed) {
@@ -202,9 +204,9 @@ fn answers(server: SocketAddr) -> Vec<(String, BTreeSet<Option<String>>)> {
     let mut all = Vec::new();
     for name in NAMES {
         let draws = if ["lot", "groups", "names"].contains(&name) { DRAWS } else { 1 };
-        let networks = NETWORKS.into_iter().filter(|_| name == "near").map(Some);
+        let networks: &[_] = if name == "near" { &NETWORKS } else { &[] };
         for rtype in [RecordType::A, RecordType::AAAA, RecordType::MX] {
-            for network in std::iter::once(None).chain(networks.clone()) {
+            for network in std::iter::once(None).chain(networks.iter().copied().map(Some).clone()) {
                 let seen = (0..draws).map(|_| answer(server, name, rtype, network)).collect();
                 all.push((format!("{name} {rtype} {network:?}"), seen));
             }
@@ -251,7 +253,8 @@ impl Pair {
 #[test]
 fn a_converted_configuration_answers_like_gdnsd() {
     find("curl", "curl", &[]);
-    let (scratch, port) = (Scratch::new("gdnsd"), ports::free());
+    let scratch = Scratch::new("gdnsd");
+    let port = ports::free();
     let webs = ["127.0.0.21", "127.0.0.22", "127.0.0.23"].map(|address| Web::start(address, port));
     let config = CONFIG.replace("PORT", &port.to_string());
     let files = [
@@ -276,7 +279,8 @@ fn a_converted_configuration_answers_like_gdnsd() {
         std::thread::sleep(Duration::from_secs(3));
         let start = now();
         loop {
-            let (theirs, ours) = (answers(pair.theirs), answers(pair.daemon.dns()));
+            let theirs = answers(pair.theirs);
+            let ours = answers(pair.daemon.dns());
             let differ: Vec<_> = theirs.iter().zip(&ours).filter(|(theirs, ours)| theirs != ours).collect();
             let expected = Some(format!("NOERROR A {primary}"));
             if differ.is_empty() && answer(pair.theirs, "pair", RecordType::A, None) == expected {
@@ -303,7 +307,8 @@ fn member(combination: usize, position: usize) -> String {
 /// The configuration and the zone with the names `PLUGIN-COMBINATION` and `nested-PLUGIN-COMBINATION`.
 fn all_combinations(port: u16) -> (String, String) {
     let mut zone = "@ SOA ns1 h 1 3600 600 86400 60\n@ NS ns1\nns1 A 127.0.0.1\n".to_owned();
-    let (mut plugins, mut nested) = (String::new(), String::new());
+    let mut plugins = String::new();
+    let mut nested = String::new();
     for plugin in ["multifo", "weighted"] {
         plugins += &format!("{plugin} => {{ service_types => web\n");
         for combination in 0..32 {
@@ -347,7 +352,8 @@ fn expected_answers(kind: &str, combination: usize, healthy_row: usize) -> BTree
 #[test]
 #[ignore = "long"]
 fn pools_answer_like_gdnsd_for_every_combination_of_five_addresses() {
-    let (scratch, port) = (Scratch::new("gdnsd-pools"), ports::free());
+    let scratch = Scratch::new("gdnsd-pools");
+    let port = ports::free();
     let rows = [0, 31].map(|row| [0, 1, 2, 3, 4].map(|position| Web::start(&member(row, position), port)));
     let _standby = Web::start(STANDBY, port);
     let (config, zone) = all_combinations(port);
@@ -383,7 +389,8 @@ fn pools_answer_like_gdnsd_for_every_combination_of_five_addresses() {
 
 #[test]
 fn forty_addresses_need_forty_checks_and_are_all_answered() {
-    let (scratch, port) = (Scratch::new("gdnsd-forty"), ports::free());
+    let scratch = Scratch::new("gdnsd-forty");
+    let port = ports::free();
     let addresses: Vec<_> = (101..=140).map(|number| format!("127.0.0.{number}")).collect();
     let _webs: Vec<_> = addresses[1..].iter().map(|address| Web::start(address, port)).collect();
     let config = format!(
@@ -442,7 +449,8 @@ fn clients_are_routed_by_location_as_in_gdnsd() {
         };
         for name in ["www", "de", "cdn", "auto", "many", "nested"] {
             let asked = |server| answer(server, name, RecordType::A, Some(&network));
-            let (theirs, ours) = (asked(pair.theirs), asked(pair.daemon.dns()));
+            let theirs = asked(pair.theirs);
+            let ours = asked(pair.daemon.dns());
             assert!(
                 theirs.is_some() && theirs == ours,
                 "{name} for {client}: gdnsd {theirs:?}, Pointsman {ours:?}"
@@ -631,7 +639,8 @@ fn every_converted_configuration_passes_the_check_and_says_what_is_missing() {
     ];
     for (files, notes) in cases {
         let scratch = Scratch::new("unusual");
-        let (home, new) = (scratch.path().join("gdnsd"), scratch.path().join("new"));
+        let home = scratch.path().join("gdnsd");
+        let new = scratch.path().join("new");
         write(&home, files);
         let output = convert(&home, &new);
         assert!(output.succeeded(), "{output}");
@@ -661,7 +670,8 @@ fn errors_have_a_location_and_a_hint() {
         ("", "zones/example.com:3:8", "add it under `plugins`"),
     ] {
         let scratch = Scratch::new("mistakes");
-        let (home, new) = (scratch.path().join("gdnsd"), scratch.path().join("new"));
+        let home = scratch.path().join("gdnsd");
+        let new = scratch.path().join("new");
         write(
             &home,
             &[

@@ -281,8 +281,8 @@ pub(crate) fn notes(server: &Postgres) -> BTreeSet<String> {
 /// Checks that the last write on the old side was acknowledged before the first write on the new side was.
 #[track_caller]
 pub(crate) fn never_two_writers(old: &[Write], new: &[Write]) {
-    let (last, first) =
-        (old.iter().map(|write| write.acknowledged).max(), new.iter().map(|write| write.sent).min());
+    let last = old.iter().map(|write| write.acknowledged).max();
+    let first = new.iter().map(|write| write.sent).min();
     let (Some(last), Some(first)) = (last, first) else {
         panic!("both sides wrote: {} {}", old.len(), new.len())
     };
@@ -296,8 +296,10 @@ pub(crate) fn never_two_writers(old: &[Write], new: &[Write]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_role_moves_without_a_moment_of_two_writers() {
     let pair = Pair::start();
-    let (old, new) = (pair.east.writer("app"), pair.west.writer("app"));
-    let (old_web, new_web) = (pair.east.writer_that_stays("web"), pair.west.writer("web"));
+    let old = pair.east.writer("app");
+    let new = pair.west.writer("app");
+    let old_web = pair.east.writer_that_stays("web");
+    let new_web = pair.west.writer("web");
     old.until_acknowledged(WRITES).await;
     old_web.until_acknowledged(WRITES).await;
 
@@ -312,9 +314,12 @@ async fn the_role_moves_without_a_moment_of_two_writers() {
     new.until_acknowledged(WRITES).await;
     new_web.until_acknowledged(WRITES).await;
 
-    let (old, new) = (old.stop().await, new.stop().await);
-    let (old_web, new_web) = (old_web.stop().await, new_web.stop().await);
-    let (all_old, all_new) = ([old, old_web].concat(), [new, new_web].concat());
+    let old = old.stop().await;
+    let new = new.stop().await;
+    let old_web = old_web.stop().await;
+    let new_web = new_web.stop().await;
+    let all_old = [old, old_web].concat();
+    let all_new = [new, new_web].concat();
     never_two_writers(&all_old, &all_new);
     has_all(&notes(&pair.west), &[all_old.as_slice(), &all_new].concat());
 
@@ -685,7 +690,8 @@ async fn an_unsafe_promotion_is_refused_before_anything_is_changed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_of_another_cluster_or_an_orphaned_timeline_is_never_promoted() {
-    let (pair, stranger) = (Pair::start(), Postgres::stranger("stranger"));
+    let pair = Pair::start();
+    let stranger = Postgres::stranger("stranger");
     let standby = stranger.standby("follows-a-stranger");
     stranger.wait_for(&standby);
     let mixed = op(&[("east", &pair.east), ("west", &standby)], DatabaseRole::Writer, "west");
@@ -768,7 +774,8 @@ async fn newer_attempts_end_older_ones_and_older_ones_yield() {
     );
     drop(stranger);
     // Sessions of an older attempt hang on both nodes: they are ended, and can do nothing more.
-    let (east, west) = (hold(&pair.east, "pointsman 3.1").await, hold(&pair.west, "pointsman 3.1").await);
+    let east = hold(&pair.east, "pointsman 3.1").await;
+    let west = hold(&pair.west, "pointsman 3.1").await;
     promoted(apply(PROMOTE, pair.writer("west")).await, "west");
     assert!(east.0.execute("SELECT 1", &[]).await.is_err() && west.0.execute("SELECT 1", &[]).await.is_err());
 }
@@ -785,7 +792,8 @@ fn lock_of(cluster: &str) -> i64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn two_processes_at_once_end_in_one_promotion() {
     let pair = Pair::start();
-    let (old, new) = (pair.east.writer("app"), pair.west.writer("app"));
+    let old = pair.east.writer("app");
+    let new = pair.west.writer("app");
     tokio::time::sleep(Duration::from_millis(300)).await;
     let calls: Vec<_> = (0..4).map(|_| tokio::spawn(apply(PROMOTE, pair.writer("west")))).collect();
     let mut outcomes = Vec::new();
@@ -1056,7 +1064,8 @@ async fn pooler(server: u16, of_app: u16) -> Server {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fence_that_does_not_hold_stops_everything() {
-    let (pair, elsewhere) = (Pair::start(), Postgres::stranger("elsewhere"));
+    let pair = Pair::start();
+    let elsewhere = Postgres::stranger("elsewhere");
     let pooler = pooler(pair.east.port, elsewhere.port).await;
     let mut op = pair.writer("west");
     op.nodes[0].target.address.port = pooler.port();

@@ -59,7 +59,8 @@ fn moves(server: &Server) -> String {
 async fn moves_there_and_back(kind: &Kind) {
     let servers = Server::pair(kind);
     let [east, west] = &servers;
-    let (at_east, at_west) = (east.writer(), west.writer());
+    let at_east = east.writer();
+    let at_west = west.writer();
     at_east.until_acknowledged(WRITES).await;
 
     let promotion = call(PROMOTE, writer(&servers, "west"));
@@ -70,7 +71,8 @@ async fn moves_there_and_back(kind: &Kind) {
     let seconds: f64 = done.outputs["seconds_without_writer"].parse().unwrap();
     assert!(seconds > 0.0 && seconds < 10.0, "{seconds}");
     at_west.until_acknowledged(WRITES).await;
-    let (old, new) = (at_east.stop().await, at_west.stop().await);
+    let old = at_east.stop().await;
+    let new = at_west.stop().await;
     never_two_writers(&old, &new);
     has_all(&west.notes(), &[old.clone(), new.clone()].concat());
     assert!(!east.accepts_writes() && west.accepts_writes());
@@ -89,11 +91,13 @@ async fn moves_there_and_back(kind: &Kind) {
     applied(apply(DEMOTE, reader(&servers, "east")).await, "east follows west");
 
     // Move the writer back, while an application keeps writing.
-    let (at_east, at_west) = (east.writer(), west.writer());
+    let at_east = east.writer();
+    let at_west = west.writer();
     at_west.until_acknowledged(WRITES).await;
     applied(apply("back", writer(&servers, "east")).await, "east was promoted, by move 2");
     at_east.until_acknowledged(WRITES).await;
-    let (newest, newer) = (at_east.stop().await, at_west.stop().await);
+    let newest = at_east.stop().await;
+    let newer = at_west.stop().await;
     never_two_writers(&newer, &newest);
     let all = [old, new, newer, newest].concat();
     has_all(&east.notes(), &all);
@@ -119,7 +123,9 @@ async fn the_role_moves_with_mysql_as_well() {
 async fn hangs_after(statement: &'static str, server: u16) -> servers::Server {
     servers::Server::start(move |mut client| async move {
         let Ok(mut server) = TcpStream::connect(("127.0.0.1", server)).await else { return };
-        let (mut request, mut answer, mut hangs) = ([0; 4096], [0; 4096], false);
+        let mut request = [0; 4096];
+        let mut answer = [0; 4096];
+        let mut hangs = false;
         loop {
             let passed = tokio::select! {
                 read = client.read(&mut request) => {
@@ -147,7 +153,8 @@ async fn writes_and_replication_resume_if_the_time_runs_out_while_the_replica_is
     let [east, west] = &servers;
     let proxy = hangs_after("IO_THREAD", west.port).await;
     let mut op = writer(&servers, "west");
-    (op.nodes[1].target.address.port, op.nodes[1].target.tls) = (proxy.port(), PostgresTls::Disable);
+    op.nodes[1].target.address.port = proxy.port();
+    op.nodes[1].target.tls = PostgresTls::Disable;
     let short = Call { timeout: Duration::from_secs(9), ..call(PROMOTE, op) };
     not_applied(perform(short).await, RetryAdvice::Backoff, "east accepts writes again");
     assert!(east.accepts_writes() && !west.accepts_writes());
@@ -308,7 +315,8 @@ async fn roles_and_settings_of_mysql() {
 
 /// Interrupts attempts after varying delays, until an attempt completes.
 async fn break_off_until_done(op: &DatabaseOp) -> usize {
-    let (mut attempt, started) = (0, now());
+    let mut attempt = 0;
+    let started = now();
     loop {
         attempt += 1;
         let call = Call { attempt, ..call(PROMOTE, op.clone()) };
@@ -331,12 +339,14 @@ async fn break_off_until_done(op: &DatabaseOp) -> usize {
 async fn a_promotion_interrupted_at_any_point_is_finished_by_the_next_attempt() {
     let kind = Kind::mariadb();
     let mut servers = Server::pair(&kind);
-    let (at_east, at_west) = (servers[0].writer(), servers[1].writer());
+    let at_east = servers[0].writer();
+    let at_west = servers[1].writer();
     at_east.until_acknowledged(WRITES).await;
     let attempts = break_off_until_done(&writer(&servers, "west")).await;
     assert!(attempts > 5, "only {attempts} attempts: none was broken off in the middle");
     at_west.until_acknowledged(WRITES).await;
-    let (old, new) = (at_east.stop().await, at_west.stop().await);
+    let old = at_east.stop().await;
+    let new = at_west.stop().await;
     never_two_writers(&old, &new);
     has_all(&servers[1].notes(), &[old, new].concat());
     assert_eq!(moves(&servers[1]), "1|writer|west", "promoted once");

@@ -36,7 +36,8 @@ fn loopback(port: u16) -> HostPort {
 }
 
 fn node(region: &str, server: &Server) -> DatabaseNode {
-    let (address, user) = (loopback(server.port), "pointsman".to_owned());
+    let address = loopback(server.port);
+    let user = "pointsman".to_owned();
     let target = DatabaseTarget { address, user, database: String::new(), tls: PostgresTls::Disable };
     DatabaseNode { region: region.to_owned(), target }
 }
@@ -110,14 +111,17 @@ async fn moves_there_and_back(program: &Path) {
     for (number, from, to, region) in
         [(1, east, west, "west"), (2, west, east, "east"), (3, east, west, "west")]
     {
-        let (old, new, stage) = (from.writer(), to.writer(), format!("move-{number}"));
+        let old = from.writer();
+        let new = to.writer();
+        let stage = format!("move-{number}");
         old.until_acknowledged(WRITES);
         let promotion = call(&stage, writer(&servers, region));
         let done =
             applied(perform(promotion.clone()).await, &format!("{region} was promoted, by move {number}"));
         assert!(done.owed.is_none(), "{}", done.detail);
         new.until_acknowledged(WRITES);
-        let (old, new) = (old.stop(), new.stop());
+        let old = old.stop();
+        let new = new.stop();
         never_two_writers(&old, &new);
         all.extend(old.into_iter().chain(new));
         for replica in [from, south] {

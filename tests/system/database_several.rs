@@ -181,7 +181,8 @@ async fn an_approval_does_not_cover_a_standby_with_more_of_the_log_that_returns(
 async fn another_server_is_promoted_if_the_candidate_is_lost_after_the_fence() {
     let [east, mut w1, w2] = Postgres::replicated(["east", "w1", "w2"]);
     let nodes = [("east", &east), ("west", &w2), ("west", &w1)];
-    let (demote, promote) = (op(&nodes, Reader, "east"), op(&nodes, Writer, "west"));
+    let demote = op(&nodes, Reader, "east");
+    let promote = op(&nodes, Writer, "west");
     east.sql("INSERT INTO orders (note) VALUES ('last')");
     let execution = ExecutionId("petstore-failover-0".to_owned());
     fenced(perform(Call { execution, ..call(DEMOTE, demote) }).await, "east");
@@ -205,7 +206,8 @@ async fn a_newer_timeline_does_not_make_a_region_that_was_left_the_writer() {
     let west = east.standby("west");
     east.wait_for(&west);
     let op = |role, region| op(&[("east", &east), ("west", &west)], role, region);
-    let (back, demote) = (op(Writer, "east"), op(Reader, "east"));
+    let back = op(Writer, "east");
+    let demote = op(Reader, "east");
     promoted(apply(PROMOTE, op(Writer, "west")).await, "west");
     west.sql("INSERT INTO orders (note) VALUES ('since')");
 
@@ -247,7 +249,8 @@ async fn a_newer_timeline_does_not_make_a_region_that_was_left_the_writer() {
 async fn a_restored_writer_blocks_a_promotion_even_if_another_server_is_down() {
     let [mut east, west, mut spare] = Postgres::replicated(["east", "west", "spare"]);
     let nodes = [("east", &east), ("east", &spare), ("west", &west)];
-    let (stay, promote) = (op(&nodes, Writer, "east"), op(&nodes, Writer, "west"));
+    let stay = op(&nodes, Writer, "east");
+    let promote = op(&nodes, Writer, "west");
     applied(apply("earlier", stay).await, "east was the writer already");
     east.wait_for(&west);
     cut_off(&west);

@@ -31,10 +31,12 @@ async fn breaks_at(word: &'static [u8], primary: u16) -> Server {
         let broken = Arc::clone(&broken);
         async move {
             let Ok(mut server) = TcpStream::connect(("127.0.0.1", primary)).await else { return };
-            let ((mut from, mut to), (mut back, mut forth)) = (server.split(), standby.split());
+            let (mut from, mut to) = server.split();
+            let (mut back, mut forth) = standby.split();
             let answers = tokio::io::copy(&mut back, &mut to);
             let log = async {
-                let (mut chunk, mut seen) = (vec![0; 65536], Vec::new());
+                let mut chunk = vec![0; 65536];
+                let mut seen = Vec::new();
                 while let Ok(read @ 1..) = from.read(&mut chunk).await {
                     seen.extend_from_slice(&chunk[..read]);
                     if broken.load(Ordering::SeqCst) || seen.windows(word.len()).any(|part| part == word) {

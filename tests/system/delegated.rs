@@ -240,7 +240,8 @@ impl Internet {
         for (zone, file, more) in [("example.com", "example.com", None), (".", "root", Some("-g"))] {
             key(zone, &["-f", "KSK"]);
             key(zone, &[]);
-            let (signed, text) = (format!("{file}.signed"), format!("{file}.zone"));
+            let signed = format!("{file}.signed");
+            let text = format!("{file}.zone");
             let mut words = vec!["-q", "-S", "-o", zone, "-f", &signed];
             words.extend(more);
             words.push(&text);
@@ -283,7 +284,8 @@ impl Internet {
         let names =
             ["", "storefront.", "media.", "portal.", "shop.", "nothing.", "x.wild.", "b.", "lab.", "x.lab."]
                 .map(|label| format!("{label}{ZONE}"));
-        let (hints, probe) = (self.file("hints"), self.file("probe.json"));
+        let hints = self.file("hints");
+        let probe = self.file("probe.json");
         // dnsviz reads its root hints only from this file. `ip netns exec` gives the program its own mounts,
         // so that no other process sees the change.
         let script = "mount --bind \"$1\" /usr/share/dnsviz/hints/named.root && shift && exec \"$@\"";

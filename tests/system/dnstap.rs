@@ -31,7 +31,8 @@ services:
     daemon.start();
     let ask = |times: usize, how: &str| {
         for _ in 0..times {
-            let (server, port) = (daemon.dns().ip(), daemon.dns().port().to_string());
+            let server = daemon.dns().ip();
+            let port = daemon.dns().port().to_string();
             let mut dig = Command::new("dig");
             dig.args([&format!("@{server}"), "-p", &port, how, "+short", "shop.gtm.example.com", "A"]);
             assert_eq!(String::from_utf8(dig.output().unwrap().stdout).unwrap(), "192.0.2.1\n");
@@ -46,7 +47,8 @@ services:
     ask(4, "+notcp");
     until("copies to be counted as lost while nobody receives", PATIENCE, || counted("dnstap_lost") >= 1.0);
 
-    let (socket, file) = (daemon.directory().join("tap.sock"), daemon.directory().join("answers.fstrm"));
+    let socket = daemon.directory().join("tap.sock");
+    let file = daemon.directory().join("answers.fstrm");
     let mut command = Command::new(capture);
     command.args(["-t", "protobuf:dnstap.Dnstap", "-u"]).arg(&socket).arg("-w").arg(&file);
     let capture = Program::start(&mut command, "fstrm_capture", &daemon.directory().join("capture.log"));

@@ -58,7 +58,8 @@ fn udp(server: SocketAddr) -> UdpSocket {
 }
 
 fn over_udp(server: SocketAddr, query: &[u8]) -> Message {
-    let (socket, mut buffer) = (udp(server), [0; 2048]);
+    let socket = udp(server);
+    let mut buffer = [0; 2048];
     socket.send(query).unwrap();
     let len = socket.recv(&mut buffer).expect("it answers");
     Message::read(&buffer[..len]).unwrap_or_else(|why| panic!("{why}: {:x?}", &buffer[..len]))
@@ -380,7 +381,8 @@ fn a_refusal_has_an_extended_error_for_edns_clients() {
 fn an_exceptional_answer_has_an_extended_error() {
     let mut daemon = Daemon::prepare("note");
     let service = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let (address, code) = (service.local_addr().unwrap(), daemon.directory().join("code"));
+    let address = service.local_addr().unwrap();
+    let code = daemon.directory().join("code");
     daemon.write("code", "0");
     configure(&daemon, "{}");
     let text = std::fs::read_to_string(daemon.config()).unwrap();
@@ -429,7 +431,8 @@ const OWN: &[u8; 8] = b"clientsO";
 
 #[test]
 fn cookies_outlive_a_restart_and_the_change_of_their_secret() {
-    let (first, second) = ("00112233445566778899aabbccddeeff", "ffeeddccbbaa99887766554433221100");
+    let first = "00112233445566778899aabbccddeeff";
+    let second = "ffeeddccbbaa99887766554433221100";
     let mut daemon = Daemon::prepare("cookies");
     daemon.write("first", first);
     daemon.write("second", &format!("{second}\n"));
@@ -437,7 +440,8 @@ fn cookies_outlive_a_restart_and_the_change_of_their_secret() {
     daemon.start();
     let asks =
         |daemon: &Daemon, cookie: &[u8]| gist(&over_udp(daemon.dns(), &apex_query(&[(COOKIE, cookie)])));
-    let (good, bad) = ("NOERROR aa edns:0000 SOA", "BADCOOKIE edns:0000");
+    let good = "NOERROR aa edns:0000 SOA";
+    let bad = "BADCOOKIE edns:0000";
     let old = over_udp(daemon.dns(), &apex_query(&[(COOKIE, OWN)]));
     assert_eq!(gist(&old), bad);
     let old = option(&old, COOKIE).unwrap();
@@ -524,9 +528,11 @@ fn a_random_secret_survives_a_reload() {
 
 /// Sends this number of queries from one client; returns how many answers were complete, and how many were truncated.
 fn flood(server: SocketAddr, query: &[u8], count: usize) -> (usize, usize) {
-    let (socket, mut buffer) = (udp(server), [0; 2048]);
+    let socket = udp(server);
+    let mut buffer = [0; 2048];
     socket.set_read_timeout(Some(Duration::from_millis(500))).unwrap();
-    let (mut whole, mut slipped) = (0, 0);
+    let mut whole = 0;
+    let mut slipped = 0;
     // A few queries at a time, so that none is lost because the socket's buffer is full.
     for _ in 0..count / 50 {
         for _ in 0..50 {
@@ -535,9 +541,10 @@ fn flood(server: SocketAddr, query: &[u8], count: usize) -> (usize, usize) {
         for _ in 0..50 {
             let Ok(len) = socket.recv(&mut buffer) else { break };
             let message = Message::read(&buffer[..len]).unwrap();
-            match message.flag_names().any(|word| word == "tc") {
-                true => slipped += 1,
-                false => whole += 1,
+            if message.flag_names().any(|word| word == "tc") {
+                slipped += 1;
+            } else {
+                whole += 1;
             }
         }
     }

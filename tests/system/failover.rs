@@ -247,7 +247,8 @@ impl Database {
     /// acknowledged write is lost.
     async fn moved_once(&self, writers: Writers) {
         let [west, stays] = writers.west;
-        let (mut west, east) = (west.stop().await, writers.east.stop().await);
+        let mut west = west.stop().await;
+        let east = writers.east.stop().await;
         west.extend(stays.stop().await);
         assert!(west.len() > 20 && east.len() > 20, "both sides wrote: {} {}", west.len(), east.len());
         let last = west.iter().map(|write| write.acknowledged).max().unwrap();
@@ -257,7 +258,8 @@ impl Database {
 
         // The same by the servers' timestamps, which come from one clock here.
         let from = |server: &Postgres| format!("note LIKE '{}-%'", server.port);
-        let (old, new) = (from(&self.west), from(&self.east));
+        let old = from(&self.west);
+        let new = from(&self.east);
         let order = format!("SELECT max(at) FILTER (WHERE {old}) < min(at) FILTER (WHERE {new}) FROM orders");
         assert_eq!(self.east.sql(&order), "t", "a row was written in eu-west after one in us-east");
 
@@ -510,7 +512,8 @@ fn story_of_the_client(seen: &[Seen], turns: &Turns, [storefront, petstore]: [&P
         let of = seen.iter().filter(|seen| seen.name == name);
         of.map(|seen| (seen.asked, seen.answered, region(name, &seen.answer).unwrap())).collect()
     };
-    let (shop, pets) = (of(STOREFRONT), of(PETSTORE));
+    let shop = of(STOREFRONT);
+    let pets = of(PETSTORE);
     for answers in [&shop, &pets] {
         let before: Vec<_> = answers.iter().filter(|(_, answered, _)| *answered < broken).collect();
         assert!(before.len() > 10 && before.iter().all(|(.., region)| *region == EuWest), "{before:?}");

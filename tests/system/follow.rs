@@ -102,7 +102,8 @@ fn included_files_workflows_and_zones_are_followed() {
 #[test]
 fn nothing_is_read_without_the_key_or_without_a_new_version() {
     let unfollowed = |address| config(address).replace("follow: true\n", "");
-    let (off, on) = (start("follow-off", &unfollowed(1)), start("follow-on", &config(1)));
+    let off = start("follow-off", &unfollowed(1));
+    let on = start("follow-on", &config(1));
     swap(&off, &unfollowed(2));
     sleep(POLLS);
     assert_eq!((reloads(&off), reloads(&on)), (0, 0));

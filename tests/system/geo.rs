@@ -38,7 +38,8 @@ fn database(name: &str) -> PathBuf {
 
 /// Replaces a file by renaming a finished one, as an updater does.
 fn replace(daemon: &Daemon, bytes: &[u8]) {
-    let (new, place) = (daemon.directory().join("geo.mmdb.new"), daemon.directory().join("geo.mmdb"));
+    let new = daemon.directory().join("geo.mmdb.new");
+    let place = daemon.directory().join("geo.mmdb");
     std::fs::write(&new, bytes).unwrap();
     std::fs::rename(new, place).unwrap();
 }
@@ -67,14 +68,17 @@ struct Querier {
 
 impl Querier {
     fn start(daemon: &Daemon) -> Self {
-        let (server, stop) = (daemon.dns(), Arc::<AtomicBool>::default());
+        let server = daemon.dns();
+        let stop = Arc::<AtomicBool>::default();
         let stopped = Arc::clone(&stop);
         let thread = thread::spawn(move || {
             let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
             socket.connect(server).unwrap();
             socket.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
             let name = Name::parse("ns1.gtm.example.com").unwrap();
-            let (mut asked, mut lost, mut buffer) = (0, 0, [0; 1500]);
+            let mut asked = 0;
+            let mut lost = 0;
+            let mut buffer = [0; 1500];
             while asked < QUESTIONS_MAX && !stopped.load(Ordering::Relaxed) {
                 let id = asked as u16;
                 socket.send(&ask(id, &name, RecordType::A, None)).unwrap();

@@ -188,7 +188,8 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
     let view = daemon.executions().remove(0);
     assert_eq!(view.stages[0].outputs.get(STOPPED_BY_GUARD).map(String::as_str), Some("eu"), "{view:#?}");
     until("the application to write there", PATIENCE, || commits(&new).len() > 5);
-    let (last, first) = (commits(&old).into_iter().max().unwrap(), commits(&new).into_iter().min().unwrap());
+    let last = commits(&old).into_iter().max().unwrap();
+    let first = commits(&new).into_iter().min().unwrap();
     assert!(last < first, "two writers at once, for {} ms", (last - first) / 1_000_000);
     eprintln!("without a writer for {} ms", (first - last) / 1_000_000);
     // No server is promoted before the lease has ended, however soon the old writer has been stopped.
@@ -366,7 +367,8 @@ async fn the_new_writers_guard_is_checked_first_and_a_cleanly_stopped_guard_is_b
 #[tokio::test(flavor = "multi_thread")]
 async fn a_barred_guard_is_known_and_a_writer_outlives_sites_that_are_slow_to_notice() {
     let mut etcd = Etcd::start(1);
-    let (store, data) = (store(&etcd), Scratch::new("guarded"));
+    let store = store(&etcd);
+    let data = Scratch::new("guarded");
     let asked = Arc::new(AtomicUsize::new(0));
     let alone = move || {
         let knows = asked.fetch_add(1, Ordering::Relaxed) >= 2;
@@ -388,7 +390,8 @@ async fn a_barred_guard_is_known_and_a_writer_outlives_sites_that_are_slow_to_no
     .await;
     let key = |key: &str| format!("{}guards/db/east/{key}", store.prefix);
     assert!(etcd.ctl(0, &["put", &key("barred"), "an earlier move"]).0);
-    let (lease, stops_within) = (Duration::from_secs(16), Duration::from_secs(8));
+    let lease = Duration::from_secs(16);
+    let stops_within = Duration::from_secs(8);
     let guard = GuardSettings {
         store: store.clone(),
         cluster: "db".to_owned(),

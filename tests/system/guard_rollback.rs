@@ -33,7 +33,8 @@ fn server(region: &str) -> String {
 
 /// A guard that is killed stays down, like its machine.
 fn units(daemon: &Daemon, region: &str, postgres: &Postgres) -> [(String, String); 2] {
-    let (config, data) = (daemon.config(), postgres.data().display());
+    let config = daemon.config();
+    let data = postgres.data().display();
     let guard_text = format!(
         "[Service]\nType=notify\nWatchdogSec=2s\nTimeoutStartSec=infinity\n\
          ExecStart={BINARY} guard shop-db {region} --data {data} --config {} --stops-within 1s --lease 16s --log json\n",
@@ -150,7 +151,8 @@ fn the_replaced_writer_stays_down_and_the_new_one_keeps_running() {
 async fn a_missing_lease_proves_nothing_until_a_full_lease_has_passed() {
     let mut pair = Pair::start();
     let etcd = Etcd::start(1);
-    let (store, lease) = (store(&etcd), Duration::from_secs(6));
+    let store = store(&etcd);
+    let lease = Duration::from_secs(6);
     let put =
         |key: &str, value: &str| assert!(etcd.ctl(0, &["put", &format!("{}{key}", store.prefix), value]).0);
     put("guards/petstore-db/east/guard/server", r#"{"lease": 6}"#);
@@ -173,7 +175,8 @@ async fn a_missing_lease_proves_nothing_until_a_full_lease_has_passed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_writer_that_is_barred_after_its_lease_was_lost_holds_a_lease_while_it_stops() {
     let etcd = Etcd::start(1);
-    let (store, data) = (store(&etcd), Scratch::new("guarded"));
+    let store = store(&etcd);
+    let data = Scratch::new("guarded");
     let key = |key: &str| format!("{}guards/db/east/{key}", store.prefix);
     let guard = GuardSettings {
         store: store.clone(),

@@ -128,7 +128,8 @@ fn the_usual_values_reach_their_objects() {
     let objects = helm.render(&values);
     assert!(objects.iter().all(|it| it["metadata"]["labels"]["team"] == "edge"));
     let set = &object(&objects, "StatefulSet", "dns")["spec"];
-    let (labels, pod) = (&set["template"]["metadata"]["labels"], &set["template"]["spec"]);
+    let labels = &set["template"]["metadata"]["labels"];
+    let pod = &set["template"]["spec"];
     assert_eq!(
         ["team", "tier", "app.kubernetes.io/name"].map(|key| &labels[key]),
         ["edge", "0", "pointsman"]
@@ -260,7 +261,8 @@ fn kubernetes_installs_and_upgrades_the_chart_under_its_strictest_standard() {
 
     let mut values = everything();
     // The cluster has no Prometheus Operator.
-    (values["serviceMonitor"], values["prometheusRule"]) = (json!({}), json!({}));
+    values["serviceMonitor"] = json!({});
+    values["prometheusRule"] = json!({});
     let notes = apply(&values);
     assert!(notes.lines().any(|line| line.contains("WARNING") && line.contains("`follow: true`")), "{notes}");
     // A controller makes the pods, which are refused if they ask for more than the standard allows.

@@ -219,7 +219,8 @@ fn a_signed_zone_stays_signed_with_its_keys() {
     assert!(!directory.exists(), "nothing is made in its place");
     std::fs::rename(&away, &directory).unwrap();
     until("it to be well", PATIENCE, || trouble(&daemon).is_none());
-    let (state, kept) = (directory.join("keys.json"), directory.join("kept"));
+    let state = directory.join("keys.json");
+    let kept = directory.join("kept");
     std::fs::rename(&state, &kept).unwrap();
     until("that loss to be told", PATIENCE, || trouble(&daemon).is_some_and(|why| why.contains("keys.json")));
     refused(&daemon, &["reload"], "keys.json");
@@ -321,7 +322,8 @@ fn a_start_without_the_keys_of_one_zone_serves_the_others() {
     assert_eq!(served.len(), 1);
 
     // A running daemon still has the keys in memory, so it must not hand over to one that cannot read them.
-    let (directory, away) = (keys.join(ZONE), daemon.directory().join("away"));
+    let directory = keys.join(ZONE);
+    let away = daemon.directory().join("away");
     std::fs::rename(&directory, &away).unwrap();
     let unsigned = config.replace(&format!(", dnssec: {settings}"), "");
     let forged = "validators reject its answers as bogus";
@@ -846,10 +848,14 @@ struct Eye {
 
 impl Eye {
     fn open(delv: &Path, directory: &Path, ds: &str, server: SocketAddr) -> Self {
-        let (anchors, delv) = (directory.join("anchors"), delv.to_owned());
-        let (seen, shut) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(false)));
+        let anchors = directory.join("anchors");
+        let delv = delv.to_owned();
+        let seen = Arc::new(AtomicUsize::new(0));
+        let shut = Arc::new(AtomicBool::new(false));
         trust(&anchors, ds);
-        let (file, count, ends) = (anchors.clone(), Arc::clone(&seen), Arc::clone(&shut));
+        let file = anchors.clone();
+        let count = Arc::clone(&seen);
+        let ends = Arc::clone(&shut);
         let thread = std::thread::spawn(move || {
             let mut broken = Vec::new();
             while !ends.load(Ordering::Relaxed) {

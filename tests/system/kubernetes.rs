@@ -195,7 +195,8 @@ fn external_dns_keeps_a_zone_in_sync_with_the_cluster() {
         "spec": {"type": "LoadBalancer", "ports": [{"port": 80}]}}),
     );
     let sync = || {
-        let (host, port) = (daemon.dns().ip(), daemon.dns().port());
+        let host = daemon.dns().ip();
+        let port = daemon.dns().port();
         let mut command = std::process::Command::new(&program);
         command.args([
             "--once",

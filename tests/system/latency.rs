@@ -113,9 +113,11 @@ fn the_daemon_follows_the_map_and_survives_a_bad_one() {
 #[test]
 fn compressed_csv_gives_the_same_map_and_seconds_give_none() {
     let daemon = prepare("latency-csv", "");
-    let (lines, now) = (samples(2, 80, 35), Clock.now().wall.to_string());
+    let lines = samples(2, 80, 35);
+    let now = Clock.now().wall.to_string();
     assert!(build(&daemon, &lines, &["--at", &now]).succeeded());
-    let (expected, file) = (map(&daemon), daemon.directory().join("export.gz"));
+    let expected = map(&daemon);
+    let file = daemon.directory().join("export.gz");
     let from = |bytes: &[u8]| {
         fs::write(&file, bytes).unwrap();
         daemon.cli(&["latency", "build", file.to_str().unwrap(), "--at", &now])
@@ -150,7 +152,8 @@ fn the_reload_guard_and_diff_see_a_map_that_moves_most_clients() {
     // It removes 2 groups of clients and moves 8.
     assert!([" 2 ", " 8 "].iter().all(|count| trouble(&daemon).contains(count)), "{}", trouble(&daemon));
     assert_eq!(daemon.addresses(NAME), [US]);
-    let (old, new) = (daemon.directory().join("old.yaml"), daemon.config());
+    let old = daemon.directory().join("old.yaml");
+    let new = daemon.config();
     daemon.write("old.yaml", &fs::read_to_string(&new).unwrap().replace("latency.map", "old.map"));
     assert_says(&daemon.cli(&["diff", old.to_str().unwrap(), new.to_str().unwrap()]), "such as 127.0.0.0/21");
     let refusal = trouble(&daemon);
@@ -162,7 +165,8 @@ fn the_reload_guard_and_diff_see_a_map_that_moves_most_clients() {
 
 #[test]
 fn answers_of_a_signed_zone_validate_with_each_map() {
-    let (dig, delv) = (find("dig", "bind9-dnsutils", &[]), find("delv", "bind9-dnsutils", &[]));
+    let dig = find("dig", "bind9-dnsutils", &[]);
+    let delv = find("delv", "bind9-dnsutils", &[]);
     let zones =
         "zones: [{name: gtm.example.com, file: gtm.example.com.zone, dnssec: {parent: {servers: []}}}]\n";
     let mut daemon = prepare("latency-signed", zones);
@@ -199,7 +203,8 @@ fn bad_input_is_reported_and_never_replaces_the_map() {
     let counts = ["valid", "malformed", "outside_window"].map(|key| report["lines"][key].as_u64().unwrap());
     assert_eq!((counts, &report["fastest"]["us-east"]), ([60, 3, 1], &Value::from(1)));
 
-    let (before, other) = (map(&daemon), samples(1, 35, 80));
+    let before = map(&daemon);
+    let other = samples(1, 35, 80);
     let config = daemon.config();
     for (samples, more, code, text) in [
         (other.clone() + &"nonsense\n".repeat(61), &[][..], 1, "61 of 121 lines are malformed"),

@@ -42,7 +42,8 @@ fn configure(site: &Deployment, regions: [(&str, &str); 2]) {
 }
 
 fn post(site: &Deployment, region: &str, token: &str, body: &str) -> (u16, String) {
-    let (address, path) = (site.daemon.http.unwrap().to_string(), format!("/v1/load/{region}"));
+    let address = site.daemon.http.unwrap().to_string();
+    let path = format!("/v1/load/{region}");
     http::request(&address, "POST", &path, &format!("authorization: Bearer {token}\r\n"), body).unwrap()
 }
 
@@ -186,7 +187,8 @@ fn load_comes_from_a_real_prometheus_with_the_age_of_its_samples() {
     let prometheus = find("prometheus", "prometheus", &[]);
     let scratch = Scratch::new("load-prometheus");
     let at = |name: &str| scratch.path().join(name);
-    let (old, is_up) = (Clock.now().wall.as_millisecond() - 130_000, Arc::new(AtomicBool::new(true)));
+    let old = Clock.now().wall.as_millisecond() - 130_000;
+    let is_up = Arc::new(AtomicBool::new(true));
     let answers = Arc::clone(&is_up);
     let has_errors = Arc::new(AtomicBool::new(true));
     let counts_errors = Arc::clone(&has_errors);

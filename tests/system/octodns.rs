@@ -28,7 +28,8 @@ fn octodns_synchronises_a_zone_with_its_files() {
                 updates: {allow: [{key: transfer-key}]}}\n";
     daemon.write("pointsman.yaml", &configuration(zone, ""));
     daemon.start();
-    let (files, dns) = (daemon.directory().join("octodns"), daemon.dns());
+    let files = daemon.directory().join("octodns");
+    let dns = daemon.dns();
     std::fs::create_dir(&files).unwrap();
     std::fs::write(files.join("a.test.yaml"), WANTED).unwrap();
     let config = format!(

@@ -322,7 +322,9 @@ fn stop_timeout() -> Duration {
 fn stops_cleanly_and_in_time_also_while_an_agent_hangs() {
     let mut site = prepare("stop");
     site.start();
-    let (control, dns, start) = (site.daemon.control(), site.daemon.dns(), now());
+    let control = site.daemon.control();
+    let dns = site.daemon.dns();
+    let start = now();
     site.daemon.stop();
     assert!(now() - start < Duration::from_secs(5), "nothing was under way");
     assert!(!control.exists(), "the socket is gone with its daemon");
@@ -412,7 +414,8 @@ fn raises_the_open_file_limit_and_warns_if_it_is_low() {
 #[test]
 fn table_generations_only_grow() {
     let mut site = prepare("generations");
-    let (mut served, mut changes) = (0, 0);
+    let mut served = 0;
+    let mut changes = 0;
     for round in 0..8u64 {
         site.daemon.start();
         let first = site.daemon.event("daemon.serving")["table"].as_u64().unwrap();

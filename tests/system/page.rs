@@ -100,7 +100,8 @@ fn every_dashboard_expression_has_a_result() {
     let prometheus = find("prometheus", "prometheus", &[]);
     find("curl", "curl", &[]);
     let mut daemon = start("dashboard");
-    let (http, port) = (daemon.http.unwrap(), ports::free());
+    let http = daemon.http.unwrap();
+    let port = ports::free();
     let config = std::fs::read_to_string(daemon.config()).unwrap();
     let group = format!(
         "clusters: {{s: {{etcd: {{inside: {{eu-west: [\"http://127.0.0.1:{port}\"]}}}}}}}}\nregions:\n"

@@ -98,7 +98,8 @@ fn probe_shows_that_a_check_fails_only_in_the_daemon() {
 async fn a_task_that_panics_is_restarted_until_the_daemon_stops() {
     let site = Daemon::prepare("task-restart");
     site.write("pointsman.yaml", &complete("mode: observe\nregions: {eu: {}}\n"));
-    let (setup, systemd) = (pointsman_sys::load(&site.config()).unwrap().0, Systemd::new());
+    let setup = pointsman_sys::load(&site.config()).unwrap().0;
+    let systemd = Systemd::new();
     let options = DaemonOptions {
         setup,
         signed: None,

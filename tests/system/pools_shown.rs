@@ -122,7 +122,8 @@ fn the_history_finds_pools_by_their_region_and_services() {
 
 #[test]
 fn many_failed_pools_are_one_problem_and_a_short_table() {
-    let (mut pools, mut services) = (String::new(), String::new());
+    let mut pools = String::new();
+    let mut services = String::new();
     for n in 1..=60 {
         pools += &format!("  p{n}: {{addresses: [127.0.1.{n}], check: {{tcp: \"${{address}}:PORT\"}}}}\n");
         services += &format!(

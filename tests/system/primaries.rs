@@ -102,7 +102,8 @@ zone:
 
     /// `configure` gets the server's directory and port, and returns the text of `server.conf`.
     fn start(command: &mut Command, zone: &str, configure: impl FnOnce(&str, u16) -> String) -> Self {
-        let (scratch, port) = (Scratch::new("primary"), ports::free_for_both());
+        let scratch = Scratch::new("primary");
+        let port = ports::free_for_both();
         let home = scratch.path();
         std::fs::write(home.join("zone"), zone).unwrap();
         std::fs::write(home.join("server.conf"), configure(home.to_str().unwrap(), port)).unwrap();
@@ -135,7 +136,9 @@ async fn powerdns() {
 }
 
 async fn late_calls_and_wrong_keys_change_nothing(primary: &Primary) {
-    let (server, scratch, agents) = (primary.address, Scratch::new("secrets"), Agents::new(Net::new()));
+    let server = primary.address;
+    let scratch = Scratch::new("secrets");
+    let agents = Agents::new(Net::new());
     let op = |region: &str, secret: &str| {
         let records = [
             ("eu".to_owned(), vec!["www A 192.0.2.10".to_owned()]),
@@ -144,7 +147,8 @@ async fn late_calls_and_wrong_keys_change_nothing(primary: &Primary) {
         std::fs::write(scratch.path().join("secret"), secret).unwrap();
         let secret = SecretRef::File(scratch.path().join("secret"));
         let key = UpdateKey { name: "transfer-key.".into(), algorithm: TsigAlgorithm::Sha256, secret };
-        let (host, region) = (ZoneHost::Server { server, key }, region.into());
+        let host = ZoneHost::Server { server, key };
+        let region = region.into();
         Op::Update(UpdateOp { host, zone: "a.test.".into(), region, records: records.into(), ttl: 60 })
     };
     let perform = async |op: Op, act: Act, (epoch, index): (u64, u64), stage: &str| {

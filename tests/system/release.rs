@@ -59,14 +59,17 @@ fn the_image_is_valid_and_its_program_answers_without_privileges() {
         lacks("root, to enter the image");
     }
     let scratch = Scratch::new("image");
-    let (here, out) = (scratch.path(), scratch.path().join("out"));
+    let here = scratch.path();
+    let out = scratch.path().join("out");
     run(release(&out).args(["--only", "image"]));
     let [archive] = &verified(&out)[..] else { panic!("one file") };
-    let (from, to) = (format!("oci-archive:out/{archive}"), format!("oci:layout:{VERSION}"));
+    let from = format!("oci-archive:out/{archive}");
+    let to = format!("oci:layout:{VERSION}");
     run(Command::new(skopeo).args(["copy", &from, &to]).current_dir(here));
     run(Command::new(umoci).args(["unpack", "--image", &to[4..], "bundle"]).current_dir(here));
 
-    let (root, process) = (here.join("bundle/rootfs"), &json(&here.join("bundle/config.json"))["process"]);
+    let root = here.join("bundle/rootfs");
+    let process = &json(&here.join("bundle/config.json"))["process"];
     assert_eq!([&process["user"]["uid"], &process["user"]["gid"]], [65532; 2]);
     let authorities = std::fs::read_to_string(root.join("etc/ssl/certs/ca-certificates.crt")).unwrap();
     assert!(authorities.matches("BEGIN CERTIFICATE").count() > 50);

@@ -194,7 +194,10 @@ fn ask(daemon: &Daemon, time: Timestamp, step: &Value) -> (i64, String) {
 fn ask_all_the_same(daemon: &Daemon, time: Timestamp, step: &Value) -> (i64, String) {
     let (code, output) = ask(daemon, time, step);
     let flag = output.split_whitespace().find(|word| word.starts_with("--even-if-"));
-    let Some(flag) = flag.filter(|_| step["code"] != code) else { return (code, output) };
+    let Some(flag) = flag else { return (code, output) };
+    if step["code"] == code {
+        return (code, output);
+    }
     let mut step = step.clone();
     match step["cli"].as_array_mut() {
         Some(arguments) => arguments.push(json!(flag)),
@@ -278,7 +281,8 @@ pub fn replay(daemon: &mut Daemon, folder: &Path, time: Timestamp) {
     let file = folder.join(TRANSCRIPT);
     let text = std::fs::read_to_string(&file).unwrap();
     let bless = std::env::var_os("POINTSMAN_BLESS").is_some();
-    let (mut written, mut lost) = (String::new(), Vec::new());
+    let mut written = String::new();
+    let mut lost = Vec::new();
     for line in text.lines() {
         let mut step: Value = serde_json::from_str(line).unwrap();
         let (code, output) = ask_all_the_same(daemon, time, &step);
@@ -288,7 +292,8 @@ pub fn replay(daemon: &mut Daemon, folder: &Path, time: Timestamp) {
             _ => json!(output),
         };
         if bless {
-            (step["code"], step["said"]) = (json!(code), output);
+            step["code"] = json!(code);
+            step["said"] = output;
             written += &format!("{step}\n");
             continue;
         }
@@ -297,13 +302,11 @@ pub fn replay(daemon: &mut Daemon, folder: &Path, time: Timestamp) {
         if step["code"] != code {
             lost.push(format!("{asked}: {code}, and was {}: {output}", step["code"]));
         }
-        match step["get"] == "/metrics" {
-            true => {
-                let entries =
-                    |value: &Value| serde_json::from_value::<BTreeSet<String>>(value.clone()).unwrap();
-                lost.extend(entries(&step["said"]).difference(&entries(&output)).cloned());
-            }
-            false => keeps(&step["said"], &output, &asked, &mut lost),
+        if step["get"] == "/metrics" {
+            let entries = |value: &Value| serde_json::from_value::<BTreeSet<String>>(value.clone()).unwrap();
+            lost.extend(entries(&step["said"]).difference(&entries(&output)).cloned());
+        } else {
+            keeps(&step["said"], &output, &asked, &mut lost)
         }
     }
     daemon.stop();

@@ -34,7 +34,8 @@ impl Agent {
 
     fn shipped(directory: &Path, address: SocketAddr) -> Self {
         let mut command = binary();
-        let (token, state) = (directory.join("token"), directory.join("agent"));
+        let token = directory.join("token");
+        let state = directory.join("agent");
         command.args(["agent", "run", "--listen", &address.to_string()]);
         Self::start(
             {
@@ -71,7 +72,8 @@ fn test(address: SocketAddr, token: &Path, more: &[&str]) -> (bool, String) {
 fn the_shipped_agent_and_the_example_pass_the_test() {
     let scratch = Daemon::prepare("agent-test");
     scratch.write("token", "hunter2\n");
-    let (directory, token) = (scratch.directory().to_owned(), scratch.directory().join("token"));
+    let directory = scratch.directory().to_owned();
+    let token = scratch.directory().join("token");
     let shipped = address();
     let _shipped = Agent::shipped(&directory, shipped);
     let example = address();
@@ -93,12 +95,14 @@ fn the_shipped_agent_and_the_example_pass_the_test() {
 
 #[test]
 fn an_agent_that_loses_its_state_when_killed_fails_the_test() {
-    let (scratch, address) = (Daemon::prepare("agent-restart"), address());
+    let scratch = Daemon::prepare("agent-restart");
+    let address = address();
     scratch.write("token", "hunter2\n");
     let directory = scratch.directory();
     let mut agent = Agent::shipped(directory, address);
     for forgets in [false, true] {
-        let (token, kill) = (directory.join("token"), format!("kill -9 {}", agent.0.id()));
+        let token = directory.join("token");
+        let kill = format!("kill -9 {}", agent.0.id());
         let tested = std::thread::spawn(move || test(address, &token, &["--restart", &kill]));
         until("the agent to be killed", PATIENCE, || agent.0.try_wait().unwrap().is_some());
         if forgets {
@@ -218,7 +222,8 @@ fn a_program_that_fails_runs_once_and_an_operator_is_asked() {
     for start in [Agent::shipped, Agent::example] {
         let agent = address();
         let (mut daemon, _regions) = with_agent("agent-fails", agent);
-        let (program, done) = (daemon.directory().join("freeze"), daemon.directory().join("done"));
+        let program = daemon.directory().join("freeze");
+        let done = daemon.directory().join("done");
         script(&program, &format!("echo $WORD >> {}; exit 3", done.display()));
         let spec = format!("{{command: [{}], env: {{WORD: ran}}}}", program.display());
         let stage = format!("{{agent: exec, runs_on: in-west, retry: {{max_interval: 1s}}, spec: {spec}}}");

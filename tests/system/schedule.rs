@@ -63,12 +63,15 @@ struct Counting {
 
 impl Counting {
     async fn start() -> Self {
-        let (open, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+        let open = Arc::new(AtomicUsize::new(0));
+        let most = Arc::new(AtomicUsize::new(0));
         let times = Arc::new(Mutex::new(Vec::new()));
-        let (peak, came) = (Arc::clone(&most), Arc::clone(&times));
+        let peak = Arc::clone(&most);
+        let came = Arc::clone(&times);
         // It accepts connections and sends nothing, so that every probe takes its whole timeout.
         let server = Server::start(move |mut stream: TcpStream| {
-            let (open, peak) = (Arc::clone(&open), Arc::clone(&peak));
+            let open = Arc::clone(&open);
+            let peak = Arc::clone(&peak);
             came.lock().unwrap().push(now());
             async move {
                 peak.fetch_max(open.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
@@ -151,7 +154,9 @@ async fn the_first_round_is_over_soon() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reload_keeps_the_schedule_and_probes_new_targets_at_once() {
-    let (kept, gone, new) = (Counting::start().await, Counting::start().await, Counting::start().await);
+    let kept = Counting::start().await;
+    let gone = Counting::start().await;
+    let new = Counting::start().await;
     // A short timeout, so that few probes are in flight when a reload aborts and restarts them.
     let check = |target: &Counting| http(target.server.port(), "2s", "10ms");
     let old = config(&[check(&gone), check(&kept)]);
@@ -243,7 +248,8 @@ fn carries_30_000_tcp_checks() {
         let (probes, mut reports) = Probes::start(&Net::new(), &config);
         let count = Arc::new(AtomicUsize::new(0));
         let failed = Arc::new(AtomicUsize::new(0));
-        let (counter, failures) = (Arc::clone(&count), Arc::clone(&failed));
+        let counter = Arc::clone(&count);
+        let failures = Arc::clone(&failed);
         tokio::spawn(async move {
             while let Some(ProbeReport::Sample(sample)) = reports.recv().await {
                 counter.fetch_add(1, Ordering::Relaxed);
@@ -253,10 +259,13 @@ fn carries_30_000_tcp_checks() {
             }
         });
         tokio::time::sleep(Duration::from_secs(20)).await;
-        let (cpu, probes_before, started) = (cpu(), count.load(Ordering::Relaxed), now());
+        let cpu = cpu();
+        let probes_before = count.load(Ordering::Relaxed);
+        let started = now();
         tokio::time::sleep(Duration::from_secs(30)).await;
-        let (spent, done, took) =
-            (self::cpu() - cpu, count.load(Ordering::Relaxed) - probes_before, (now() - started).as_secs_f64());
+        let spent = self::cpu() - cpu;
+        let done = count.load(Ordering::Relaxed) - probes_before;
+        let took = (now() - started).as_secs_f64();
         eprintln!(
             "{CHECKS} checks: {:.0}/s, {:.1} % of one core, {:.1} µs each, {:.0} MB resident (+{:.0} MB), {} did not pass",
             done as f64 / took,

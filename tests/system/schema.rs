@@ -101,7 +101,9 @@ fn yaml_files(path: &Path) -> Vec<PathBuf> {
 
 #[test]
 fn every_file_of_the_repository_validates() {
-    let (mut configs, mut workflows, mut included) = (Vec::new(), Vec::new(), Vec::new());
+    let mut configs = Vec::new();
+    let mut workflows = Vec::new();
+    let mut included = Vec::new();
     for path in ["config", "debian", "tests"].iter().flat_map(|name| yaml_files(&repository().join(name))) {
         let text = fs::read_to_string(&path).unwrap();
         let file = document(&text);
@@ -185,7 +187,8 @@ fn both_refuse_an_unknown_key_in_every_mapping() {
         });
         let changed: Vec<Value> = changed.collect();
         let verdicts = validate(kind, &changed);
-        let (mut refused, mut wrong) = (0, Vec::new());
+        let mut refused = 0;
+        let mut wrong = Vec::new();
         for ((pointer, changed), error) in pointers.iter().zip(&changed).zip(verdicts.errors) {
             let errors = parser_errors(kind, &changed.to_string()).unwrap_or_default();
             let is_refused =
@@ -317,7 +320,8 @@ fn an_included_file_has_only_services_and_workflows() {
 
 #[test]
 fn keys_are_described_by_the_comments_of_the_references() {
-    let (config, workflow) = (schema("config"), schema("workflow"));
+    let config = schema("config");
+    let workflow = schema("workflow");
     let described = |schema: &Value, pointer: &str| {
         schema
             .pointer(&format!("{pointer}/description"))

@@ -21,7 +21,8 @@ const STAYS: usize = 3;
 
 #[test]
 fn a_failed_web_server_is_detected_within_the_printed_bound() {
-    let (net, python) = (Net::start(4), find("python3", "python3", &["/usr/bin"]));
+    let net = Net::start(4);
+    let python = find("python3", "python3", &["/usr/bin"]);
     let scratch = Scratch::new("seconds");
     let mut servers: Vec<Program> = [REFUSES, SILENT, STAYS]
         .map(|host| {
@@ -30,7 +31,8 @@ fn a_failed_web_server_is_detected_within_the_printed_bound() {
             Program::start(&mut command, "http.server", &scratch.path().join("log"))
         })
         .into();
-    let (mut regions, mut answers) = (String::new(), String::new());
+    let mut regions = String::new();
+    let mut answers = String::new();
     for host in [REFUSES, SILENT, STAYS] {
         let url = format!("http://{}/", net.address(host));
         regions += &format!("  r{host}: {{layers: {{service: [{{http: {{url: \"{url}\"}}}}]}}}}\n");
@@ -55,7 +57,8 @@ fn a_failed_web_server_is_detected_within_the_printed_bound() {
         let region = regions.find(|region| region[0] == format!("r{host}")).unwrap();
         serde_json::from_value(region[1][bound].clone()).unwrap()
     };
-    let (refused, silent) = (promised(REFUSES, "refused"), promised(SILENT, "within"));
+    let refused = promised(REFUSES, "refused");
+    let silent = promised(SILENT, "within");
     assert!(refused <= Duration::from_secs(6) && silent <= Duration::from_secs(10), "{output}");
 
     servers[0].kill();

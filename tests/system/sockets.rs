@@ -229,7 +229,8 @@ fn garbage_does_not_disrupt_the_server() {
 fn nothing_is_lost_while_tables_are_swapped() {
     const QUERIES: usize = 20_000;
     let running = start(&["127.0.0.1:0"], 2, &limits());
-    let (address, table) = (running.addresses[0], Arc::clone(&running.table));
+    let address = running.addresses[0];
+    let table = Arc::clone(&running.table);
     let done = Arc::new(AtomicBool::new(false));
     let swapping = {
         let done = Arc::clone(&done);

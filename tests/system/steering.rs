@@ -28,8 +28,10 @@ struct Web {
 
 impl Web {
     fn start(host: u8, port: u16) -> Self {
-        let (binary, scratch) = (find("nginx", "nginx", &["/usr/sbin"]), Scratch::new("steering-nginx"));
-        let (at, address) = (scratch.path().display(), SocketAddr::from(([127, 0, 0, host], port)));
+        let binary = find("nginx", "nginx", &["/usr/sbin"]);
+        let scratch = Scratch::new("steering-nginx");
+        let at = scratch.path().display();
+        let address = SocketAddr::from(([127, 0, 0, host], port));
         let config = format!(
             "daemon off; master_process off; pid {at}/pid; error_log {at}/errors; events {{}}
              http {{
@@ -71,7 +73,8 @@ fn check(address: SocketAddr, keys: &str) -> String {
 
 fn start_with(name: &str, checks: Vec<String>, region: impl Fn(&str) -> String, service: &str) -> Daemon {
     let mut daemon = Daemon::prepare(name);
-    let (dns, http) = (ports::free_for_both(), SocketAddr::from(([127, 0, 0, 1], ports::free())));
+    let dns = ports::free_for_both();
+    let http = SocketAddr::from(([127, 0, 0, 1], ports::free()));
     daemon.http = Some(http);
     let regions = REGIONS.iter().zip(checks);
     let regions = regions
@@ -197,7 +200,8 @@ fn the_floor_tells_the_application_from_haproxy() {
 /// Ten caches with equally many clients put a load of 120 on region a, whose capacity is 100.
 #[test]
 fn clients_behind_real_caches_spill_until_the_load_fits() {
-    let (mut webs, prometheus) = (webs(), find("prometheus", "prometheus", &[]));
+    let mut webs = webs();
+    let prometheus = find("prometheus", "prometheus", &[]);
     let logs: Vec<PathBuf> = webs.iter().map(|web| web.file("requests")).collect();
     let export = move || {
         let count = |log: &PathBuf| std::fs::metadata(log).map_or(0, |it| it.len() / 2);
@@ -210,7 +214,8 @@ fn clients_behind_real_caches_spill_until_the_load_fits() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let exporter =
         runtime.block_on(Server::http(axum::Router::new().route("/metrics", axum::routing::get(export))));
-    let (scratch, port) = (Scratch::new("steering-prometheus"), ports::free());
+    let scratch = Scratch::new("steering-prometheus");
+    let port = ports::free();
     let at = |name: &str| scratch.path().join(name);
     let jobs = format!("[{{job_name: web, static_configs: [{{targets: ['{}']}}]}}]", exporter.address);
     std::fs::write(at("config.yml"), format!("global: {{scrape_interval: 1s}}\nscrape_configs: {jobs}\n"))

@@ -70,7 +70,8 @@ fn serve_for(limits: &DnsLimits, balancers: &str) -> Served {
     }
     sockets.add_quic(any, None).unwrap();
     sockets.set_certificate(Certificate::open(pki.files()).unwrap());
-    let (tcp, quic) = (sockets.tcp_addresses()[0], sockets.quic_addresses()[0]);
+    let tcp = sockets.tcp_addresses()[0];
+    let quic = sockets.quic_addresses()[0];
     let tls = sockets.addresses(Carries::Tls, false)[0];
     let https = sockets.addresses(Carries::Https, false)[0];
     let proxied =
@@ -318,7 +319,8 @@ fn unbound_forwards_to_us_over_tls() {
 fn https_errors_explain_the_invalid_request() {
     let curl = find("curl", "curl", &[]);
     let served = serve(&limits());
-    let (ca, port) = (served.pki.path("server.pem"), served.https.port());
+    let ca = served.pki.path("server.pem");
+    let port = served.https.port();
     let base = format!("https://{HOST}:{port}");
     let resolve = format!("{HOST}:{port}:127.0.0.1");
     let body = served.pki.path("query");
@@ -331,7 +333,8 @@ fn https_errors_explain_the_invalid_request() {
         let output = ["--output", "/dev/null", "--dump-header", "-"];
         run(&curl, &[&shared[..], &[ca.to_str().unwrap()], &output, more, &[&url]].concat()).to_lowercase()
     };
-    let (query, long) = (data("query"), data("long"));
+    let query = data("query");
+    let long = data("long");
     let posted = ["--data-binary", &query, "--header", "content-type: application/dns-message"];
     let printed = ask("/dns-query", &posted);
     assert!(
@@ -373,7 +376,8 @@ fn https_errors_explain_the_invalid_request() {
 #[test]
 fn all_transports_give_the_same_answers() {
     let served = serve(&limits());
-    let (mut tcp, mut tls) = (connect(served.tcp), served.pki.secure(connect(served.tls), "dot"));
+    let mut tcp = connect(served.tcp);
+    let mut tls = served.pki.secure(connect(served.tls), "dot");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
         let quic = quic(&served.pki, served.quic).await.unwrap();
@@ -692,7 +696,8 @@ async fn relay(server: SocketAddr, retries: Arc<AtomicUsize>) -> SocketAddr {
     inside.connect(server).await.unwrap();
     let address = outside.local_addr().unwrap();
     tokio::spawn(async move {
-        let (mut from_client, mut from_server) = ([0; 2048], [0; 2048]);
+        let mut from_client = [0; 2048];
+        let mut from_server = [0; 2048];
         let mut client = None;
         loop {
             tokio::select! {
@@ -891,7 +896,8 @@ backend tls
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
         stream
     };
-    let (mut one, mut other) = (from(1, plain), from(2, plain));
+    let mut one = from(1, plain);
+    let mut other = from(2, plain);
     assert!(works(&mut one) && works(&mut other));
     assert!(!works(&mut from(1, plain)));
     assert!(works(&mut served.pki.secure(from(1, secure), "dot")));

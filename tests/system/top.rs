@@ -243,7 +243,8 @@ fn ends_when_its_terminal_is_closed() {
 
 #[test]
 fn refuses_output_that_is_not_a_terminal() {
-    let (daemon, message) = (absent(), "`top` needs a terminal; `status` prints the same once");
+    let daemon = absent();
+    let message = "`top` needs a terminal; `status` prints the same once";
     let output = daemon.cli(&["top"]);
     assert_eq!((output.code, output.out.as_str(), output.err.trim_end()), (Some(1), "", message));
     assert_eq!(daemon.cli_json::<serde_json::Value>(&["top"]), serde_json::json!({"error": message}));

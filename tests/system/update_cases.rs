@@ -190,8 +190,8 @@ fn every_change_has_a_higher_serial_in_answers_transfers_and_exports() {
     let mut daemon = start("update-serials", options, "", "");
     let version = |daemon: &Daemon| {
         let export = daemon.cli(&["zone", "export", "a.example"]).out;
-        let (answered, exported) =
-            (serial(daemon, "a.example"), export.split(' ').nth(5).unwrap().parse().unwrap());
+        let answered = serial(daemon, "a.example");
+        let exported = export.split(' ').nth(5).unwrap().parse().unwrap();
         assert_eq!(
             [exported, fetch(daemon.dns(), "a.example", &[]).map_or(answered, |zone| zone.0)],
             [answered; 2]
@@ -263,7 +263,8 @@ fn check_refuses_a_key_file_that_serve_would_refuse() {
 fn the_configured_resolver_is_asked_for_the_ds_records() {
     let resolver = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     resolver.set_read_timeout(Some(PATIENCE)).unwrap();
-    let (mut daemon, address) = (Daemon::prepare("ds-resolver"), resolver.local_addr().unwrap());
+    let mut daemon = Daemon::prepare("ds-resolver");
+    let address = resolver.local_addr().unwrap();
     daemon.write("a.zone", HEAD);
     let text = format!(
         "dns: {{resolvers: [\"{address}\"]}}\nzones: [{{name: a.example, file: a.zone, dnssec: {{}}}}]\n"
@@ -337,10 +338,12 @@ fn older_clients_use_weak_algorithms_or_their_address() {
 #[test]
 fn no_acknowledged_update_is_lost() {
     let mut daemon = start("update-load", &format!("dnssec: {{parent: {{servers: []}}}}, {BY_KEY}"), "", "");
-    let (stops, dns) = (AtomicBool::new(false), daemon.dns());
+    let stops = AtomicBool::new(false);
+    let dns = daemon.dns();
     let acknowledged: Vec<String> = std::thread::scope(|scope| {
         let clients = [0, 1, 2, 3].map(|number| {
-            let (mut client, stops) = (client(&daemon), &stops);
+            let mut client = client(&daemon);
+            let stops = &stops;
             scope.spawn(move || {
                 let names = (0..2000)
                     .take_while(|_| !stops.load(Ordering::Relaxed))

@@ -99,7 +99,9 @@ fn connections(site: &Deployment) -> Vec<Connects> {
         config.alpn_protocols = vec![protocol.as_bytes().to_vec()];
         config
     };
-    let (dot, h2, doq) = (trust("dot"), Arc::new(trust("h2")), trust("doq"));
+    let dot = trust("dot");
+    let h2 = Arc::new(trust("h2"));
+    let doq = trust("doq");
     let [dns, tls, https, quic] = ["dns", "tls", "https", "quic"].map(|port| site.address(port));
     let host = "localhost";
     vec![
@@ -249,7 +251,8 @@ impl Load {
 async fn ask_over_udp(server: SocketAddr, stop: Arc<AtomicBool>) -> Tally {
     let socket = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
     socket.connect(server).await.unwrap();
-    let (mut tally, mut pace) = (Tally::default(), interval(EVERY));
+    let mut tally = Tally::default();
+    let mut pace = interval(EVERY);
     let mut buffer = [0; 512];
     for id in (0..=u16::MAX).cycle() {
         pace.tick().await;
@@ -276,7 +279,8 @@ type Connects = Box<dyn Fn(TokioRuntimeProvider) -> Connecting + Send>;
 type Connecting = Pin<Box<dyn Future<Output = Result<DnsExchange<TokioRuntimeProvider>, NetError>> + Send>>;
 
 async fn ask_over_connections(connects: Connects, stop: Arc<AtomicBool>) -> Tally {
-    let (mut tally, mut pace) = (Tally::default(), interval(EVERY));
+    let mut tally = Tally::default();
+    let mut pace = interval(EVERY);
     // Its background tasks end when the last clone of this is dropped.
     let provider = TokioRuntimeProvider::new();
     let mut connection = connects(provider.clone()).await.unwrap();
@@ -324,7 +328,8 @@ fn an_upgrade_loses_no_query_and_no_state() {
     let mut generation = table_generation(&site);
     let load = Load::start_with(site.address("dns"), connections(&site));
     // A successor can be upgraded too.
-    let (turns, mut before) = (3, None);
+    let turns = 3;
+    let mut before = None;
     for turn in 0..turns {
         install(&site.daemon, BINARY.as_ref());
         let successor = successor_of(&upgrade(&site));
@@ -374,7 +379,8 @@ fn is_signed(server: SocketAddr) -> bool {
 fn an_upgrade_follows_a_symbolic_link_that_was_changed() {
     let mut site = start("upgrade-link");
     site.daemon.stop();
-    let (link, old) = (program(&site.daemon), site.daemon.directory().join("pointsman-1"));
+    let link = program(&site.daemon);
+    let old = site.daemon.directory().join("pointsman-1");
     std::fs::rename(&link, &old).unwrap();
     std::os::unix::fs::symlink(&old, &link).unwrap();
     site.start_for_upgrades(Command::new(&link));
@@ -413,7 +419,8 @@ fn a_successor_signs_zones_before_the_handover() {
     let told = site.daemon.log().len();
     let stop = Arc::<AtomicBool>::default();
     let watcher = std::thread::spawn({
-        let (stop, server) = (Arc::clone(&stop), site.address("dns"));
+        let stop = Arc::clone(&stop);
+        let server = site.address("dns");
         move || {
             let mut unsigned = 0;
             while !stop.load(Ordering::Relaxed) {
@@ -505,7 +512,8 @@ fn a_successor_that_fails_to_start_changes_nothing() {
 fn the_history_continues_after_an_upgrade() {
     let mut site = start("upgrade-history");
     drain(&site, "eu-west");
-    let (then, orders) = (moment(), history(&site.daemon, "--kind order").entries);
+    let then = moment();
+    let orders = history(&site.daemon, "--kind order").entries;
     successor_of(&upgrade(&site));
     assert!(site.daemon.ends_well());
     assert_eq!((orders.len(), history(&site.daemon, "--kind order").entries), (1, orders));

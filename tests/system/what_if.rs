@@ -70,7 +70,8 @@ fn compare_with(site: &Deployment, prediction: &Value) -> String {
 /// Flips, the trigger's states and changed answers, in order.
 fn predicted_events(prediction: &Value) -> Vec<String> {
     let events = prediction["timeline"].as_array().unwrap().iter().filter_map(|entry| {
-        let (name, state) = (entry["names"][0].as_str()?, entry["state"].as_str()?);
+        let name = entry["names"][0].as_str()?;
+        let state = entry["state"].as_str()?;
         match (entry["kind"].as_str()?, state) {
             ("region", "unknown") | ("workflow", "succeeded") | ("stage", _) => None,
             _ => Some(format!("{name} {state}")),

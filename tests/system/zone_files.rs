@@ -393,7 +393,8 @@ fn octets_of_another_encoding_reach_the_wire() {
 
 #[test]
 fn an_include_cannot_escape_the_directory_through_a_symlink() {
-    let (home, elsewhere) = (Scratch::new("home"), Scratch::new("elsewhere"));
+    let home = Scratch::new("home");
+    let elsewhere = Scratch::new("elsewhere");
     let file = |name: &str| home.path().join(name);
     std::fs::write(elsewhere.path().join("secret"), "x A 192.0.2.66\n").unwrap();
     std::fs::write(file("hosts"), "x A 192.0.2.7\n").unwrap();

@@ -176,7 +176,8 @@ pub fn table() -> Table {
     let config = config(CONFIG);
     let (image, _) =
         Image::build(&[zone("example.com", ZONE)], &config).unwrap_or_else(|wrong| panic!("{wrong}"));
-    let (eu, us) = (RegionId(0), RegionId(1));
+    let eu = RegionId(0);
+    let us = RegionId(1);
     let answers = config.services.names().zip(config.services.values()).map(|(name, service)| {
         let pick = match name {
             "spread" => Pick::One(vec![(eu, 1), (us, 3)]),
@@ -311,7 +312,8 @@ pub const COOKIE_SECRET: CookieSecret = CookieSecret(*b"sixteen  octets!");
 pub fn cookie(client: IpAddr, now: u32) -> Vec<u8> {
     let table = table().with_dns_runtime(Arc::new(dns_runtime("offer", "")));
     let query = with_options(ask(1, &Name::root(), RecordType::A, Some(512)), &[(10, b"clientsO")]);
-    let (mut out, mut worker) = ([0; 512], WorkerState::new(fastrand::Rng::with_seed(1), now));
+    let mut out = [0; 512];
+    let mut worker = WorkerState::new(fastrand::Rng::with_seed(1), now);
     let asker = Asker { client, transport: Transport::Udp };
     let len = answer(&query, &mut out, &table, &asker, &mut worker).expect("it answers");
     let options = Message::read(&out[..len]).expect("it can be read").opt.expect("it has EDNS").options;

@@ -79,7 +79,8 @@ impl<'a> Installer<'a> {
         }
         for (what, path) in &credentials {
             as_user(&server.account, || File::open(path)).map_err(|why| {
-                let (user, path) = (server.account.user(), path.display());
+                let user = server.account.user();
+                let path = path.display();
                 format!("{user} cannot read the agent's {what} {path}: {why}. Copy it from a site, and give that user access")
             })?;
         }
@@ -153,7 +154,8 @@ impl<'a> Installer<'a> {
 
     fn instructions(&self, host: &DatabaseHost) -> Result<String, String> {
         let quote = |word: &str| pointsman_workflow::quoted(word).into_owned();
-        let (account, state) = (&self.server.account, quote(&format!("{}-state", host.work.display())));
+        let account = &self.server.account;
+        let state = quote(&format!("{}-state", host.work.display()));
         Ok(format!(
             "keep this running as {}:{}: env -C {} {} --state {state}",
             account.user(),
@@ -164,7 +166,8 @@ impl<'a> Installer<'a> {
     }
 
     fn start_service(&self, host: &DatabaseHost) -> Result<String, String> {
-        let (account, state) = (&self.server.account, format!("pointsman-agent-{}", self.given.name));
+        let account = &self.server.account;
+        let state = format!("pointsman-agent-{}", self.given.name);
         if let Some(unit) = &self.server.unit {
             allow_restarts(account, &property(unit, "Id")?, &state)?;
         }

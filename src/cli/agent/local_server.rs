@@ -37,8 +37,10 @@ impl<'a> ConfiguredServer<'a> {
             }
         }
         all.retain(|it| named.map_or(it.address.host == host, |named| it.address.to_string() == named));
-        let (count, place) = (all.len(), named.unwrap_or(host));
-        all.pop().filter(|_| count == 1).ok_or_else(|| {
+        let count = all.len();
+        let place = named.unwrap_or(host);
+        let only = if count == 1 { all.pop() } else { None };
+        only.ok_or_else(|| {
             format!("the configuration has {count} PostgreSQL, MySQL or MariaDB servers at {place}: name this host's with `--member HOST:PORT`")
         })
     }
@@ -89,7 +91,8 @@ impl<'a> LocalServer<'a> {
 
     /// The agent's file. For PostgreSQL, `password` has the format of `.pgpass`.
     pub fn describe(&self, user: &str, password: &Path) -> String {
-        let (data, program) = (literal(&self.data), literal(&self.program));
+        let data = literal(&self.data);
+        let program = literal(&self.program);
         let product = match self.configured.postgres {
             Some((options, tls)) => format!(
                 "postgres:\n  data: {data}\n  programs: {}\n  login: {}\n",

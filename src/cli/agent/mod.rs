@@ -88,7 +88,8 @@ async fn serve(
         return Ok(());
     };
     let listen = |kind| signal(kind).map_err(|why| missing(format!("cannot listen for signals: {why}")));
-    let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+    let mut terminate = listen(SignalKind::terminate())?;
+    let mut interrupt = listen(SignalKind::interrupt())?;
     let mut keeper = tokio::spawn(keeper);
     tokio::select! {
         () = serving => {}

@@ -192,7 +192,8 @@ fn print_results(output: Output, who: &str, tried: &Tried) -> Done {
         Err(why) => format!("FAILED  {what}: {why}\n"),
     });
     let tests = tried.iter().map(|(what, found)| json!({"test": what, "failure": found.as_ref().err()}));
-    let (tests, failed) = (tests.collect(), tried.iter().filter(|(_, found)| found.is_err()).count());
+    let tests = tests.collect();
+    let failed = tried.iter().filter(|(_, found)| found.is_err()).count();
     if output == Output::Text {
         print(&lines.collect::<String>());
     }

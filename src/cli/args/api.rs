@@ -62,8 +62,9 @@ pub struct AccessArguments {
 
 fn parse_name(text: &str) -> Result<String, &'static str> {
     let is_plain = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
-    match is_plain && (1..=63).contains(&text.len()) {
-        true => Ok(text.to_owned()),
-        false => Err("a name has up to 63 letters, digits, `-`, `_` and `.`"),
+    if is_plain && (1..=63).contains(&text.len()) {
+        Ok(text.to_owned())
+    } else {
+        Err("a name has up to 63 letters, digits, `-`, `_` and `.`")
     }
 }

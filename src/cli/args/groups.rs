@@ -92,7 +92,8 @@ pub fn sort(root: Command) -> Command {
 
 /// Replaces clap's list of commands. That hides the commands, so the result is unfit for completions and man pages.
 pub fn list_in_help(root: Command) -> Command {
-    let (header, literal) = (*root.get_styles().get_header(), *root.get_styles().get_literal());
+    let header = *root.get_styles().get_header();
+    let literal = *root.get_styles().get_literal();
     let mut template = "{about}\n\n{usage-heading} {usage}\n".to_owned();
     for (task, commands) in GROUPS {
         let _ = writeln!(template, "\n{header}{task}:{header:#}");

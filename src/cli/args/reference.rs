@@ -33,7 +33,8 @@ fn page() -> String {
     root.build();
     let mut out = format!("{INTRODUCTION}\n| Command | Purpose |\n|---|---|\n");
     for command in subcommands(&root) {
-        let (name, about) = (command.get_name(), about(command));
+        let name = command.get_name();
+        let about = about(command);
         let summary = about.split(". ").next().unwrap().trim_end_matches('.');
         writeln!(out, "| [`{name}`](#{name}) | {summary} |").unwrap();
     }
@@ -127,7 +128,8 @@ fn after_help(command: &Command) -> String {
 
 #[test]
 fn the_page_is_up_to_date() {
-    let (file, page) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/reference/cli.md"), page());
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/reference/cli.md");
+    let page = page();
     if std::env::var_os("POINTSMAN_BLESS").is_some_and(|bless| bless == "1") {
         std::fs::write(&file, &page).unwrap();
     }

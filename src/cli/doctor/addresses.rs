@@ -16,7 +16,8 @@ const WAIT: Duration = Duration::from_secs(3);
 const AT_ONCE: usize = 200;
 
 pub(super) async fn examine(setup: &Setup) -> Vec<Diagnosis> {
-    let (resolvers, net) = (Resolvers::of(&setup.config), Net::new());
+    let resolvers = Resolvers::of(&setup.config);
+    let net = Net::new();
     let lookups = stream::iter(Paths::names(setup)).map(async |name| {
         let found = resolvers.addresses(&name).await;
         (name, found)

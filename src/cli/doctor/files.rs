@@ -41,7 +41,8 @@ pub(super) fn examine(file: &Path, setup: &Setup, account: &Account) -> Vec<Diag
         // The daemon removes its temporary files at any time.
         Vec::from_iter(read.chain(written.filter(|(_, defect)| !matches!(defect, Defect::Missing(_)))))
     });
-    let (user, group) = (account.user(), account.group());
+    let user = account.user();
+    let group = account.group();
     let Ok(mut defects) = tested else {
         return vec![Diagnosis::unchecked(
             format!("only root can test the permissions of the user {user}"),

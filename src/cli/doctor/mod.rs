@@ -107,12 +107,13 @@ fn examine_sites(common: &Common, installation: &Installation, runtime: &Runtime
     report.examine(Area::Clocks, || {
         installation.ask(|| {
             let status = status()?;
-            Ok(match config.store.etcd.is_some() && config.sites.len() > 1 {
-                true => clocks::of_sites(&status),
-                false => clocks::of_single_site(
+            Ok(if config.store.etcd.is_some() && config.sites.len() > 1 {
+                clocks::of_sites(&status)
+            } else {
+                clocks::of_single_site(
                     &status.site,
                     &runtime.block_on(dates::of_web_servers(config, status.at)),
-                ),
+                )
             })
         })
     });
@@ -164,13 +165,16 @@ fn examine_failover(common: &Common, installation: &Installation, report: &mut E
         });
     }
     if setup.config.services.ids().next().is_some() {
-        report.examine(Area::Survival, || match status.is_some() && *is_served {
-            true => installation.ask(|| {
-                let (state, status) =
-                    (client::get(common, "/v1/present", &[])?, client::get(common, "/v1/status", &[])?);
-                Ok(survival::of_each_outage(setup, Some((&state, &status)), Clock.now().wall))
-            }),
-            false => survival::of_each_outage(setup, None, Clock.now().wall),
+        report.examine(Area::Survival, || {
+            if status.is_some() && *is_served {
+                installation.ask(|| {
+                    let state = client::get(common, "/v1/present", &[])?;
+                    let status = client::get(common, "/v1/status", &[])?;
+                    Ok(survival::of_each_outage(setup, Some((&state, &status)), Clock.now().wall))
+                })
+            } else {
+                survival::of_each_outage(setup, None, Clock.now().wall)
+            }
         });
     }
 }

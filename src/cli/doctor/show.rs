@@ -33,10 +33,8 @@ pub(super) fn text(common: &Common, report: &Examination) -> String {
     let mut out = String::new();
     for area in Area::ALL {
         let mut row = |result: &str, tone, text: &str| {
-            let (result, text) = (
-                paint(&format!("{result:<9}"), tone, colour(false)),
-                text.replace('\n', &format!("\n{:INDENT$}", "")),
-            );
+            let result = paint(&format!("{result:<9}"), tone, colour(false));
+            let text = text.replace('\n', &format!("\n{:INDENT$}", ""));
             out += &format!("{result} {:<14} {text}\n", area.as_str());
         };
         match report.findings(area) {

@@ -41,7 +41,7 @@ async fn one(expected: Expected, resolvers: &Resolvers, scope: Scope) -> Survey 
     let delegated: BTreeSet<_> = referrals.iter().flat_map(|it| it.name_servers(zone)).collect();
 
     let names = expected.name_servers.keys().chain(delegated.iter().take(SERVERS_MAX));
-    let names: BTreeSet<_> = names.filter(|_| scope.servers).collect();
+    let names: BTreeSet<_> = if scope.servers { names.collect() } else { BTreeSet::new() };
     let hosts = names
         .into_iter()
         .map(async |host| (host.clone(), addresses(&expected, host, &referrals, resolvers).await));
@@ -109,7 +109,8 @@ async fn addresses(
 }
 
 async fn name_server(expected: &Expected, host: &Name, address: IpAddr) -> NameServer {
-    let (zone, at) = (&expected.zone, SocketAddr::new(address, PORT));
+    let zone = &expected.zone;
+    let at = SocketAddr::new(address, PORT);
     let (udp, tcp) = tokio::join!(over_udp(at, zone, RecordType::SOA), over_tcp(at, zone, RecordType::SOA));
     let has_udp = udp.is_ok();
     let ask = async |name, rtype| {

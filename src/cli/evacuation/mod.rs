@@ -101,7 +101,8 @@ fn carry_out(
 
 /// Reports the progress on standard error, until the evacuation is over or needs an operator.
 fn follow(common: &Common, region: &str, previous: Option<Timestamp>) -> Result<EvacuationView, Exit> {
-    let (mut heard, mut shown) = (Clock.mono(), (Clock.mono(), String::new()));
+    let mut heard = Clock.mono();
+    let mut shown = (Clock.mono(), String::new());
     loop {
         std::thread::sleep(POLL_EVERY);
         let view = newest(common, Some(region)).ok().flatten().filter(|it| Some(it.started) != previous);
@@ -110,7 +111,8 @@ fn follow(common: &Common, region: &str, previous: Option<Timestamp>) -> Result<
             Some(view) if view.state != EvacuationState::Running => return Ok(view),
             Some(view) if view.progress != shown.1 && now.since(shown.0) >= PROGRESS_EVERY => {
                 complain(&view.progress);
-                (heard, shown) = (now, (now, view.progress));
+                heard = now;
+                shown = (now, view.progress);
             }
             Some(_) => heard = now,
             None if now.since(heard) < SILENCE_MAX => {}

@@ -26,10 +26,7 @@ pub fn move_out(common: &Common, region: &str, why: &Why) -> Done {
         complain(&format!("moving {} out of {region}", what.join(" and ")));
         let runs = matches!(order, OrderKind::Run { .. });
         let message = order::ask(common, why.clone(), order)?;
-        match runs {
-            true => follow(common, region, &message)?,
-            false => complain(&message),
-        }
+        if runs { follow(common, region, &message)? } else { complain(&message) }
     }
     Ok(())
 }

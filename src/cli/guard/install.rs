@@ -24,7 +24,10 @@ pub(super) fn only_data_directory() -> Option<PathBuf> {
 }
 
 fn only<T>(mut items: impl Iterator<Item = T>) -> Option<T> {
-    items.next().filter(|_| items.next().is_none())
+    match (items.next(), items.next()) {
+        (Some(only), None) => Some(only),
+        _ => None,
+    }
 }
 
 /// Returns the message for the operator. After a failure, the units are as they were.
@@ -183,7 +186,8 @@ fn start(own: &GuardUnit, files: &[(PathBuf, String)]) -> Result<(), String> {
 }
 
 async fn until_vouching(guard: &GuardSettings, own: &GuardUnit) -> Result<(), String> {
-    let (until, unit) = (Clock.deadline(guard.store.lease + VOUCHES_WITHIN), own.name());
+    let until = Clock.deadline(guard.store.lease + VOUCHES_WITHIN);
+    let unit = own.name();
     let mut doubt = None;
     while until.sleep(POLL_EVERY).await.is_ok() {
         if property(&unit, "NRestarts")? != "0" {

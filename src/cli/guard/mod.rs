@@ -65,7 +65,8 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
     }
     // Otherwise a wrong file would be noticed only when etcd is lost.
     if let Some(ca) = &ask_ca {
-        let (net, files) = (Net::new(), TrustFiles::ca(Some(ca)));
+        let net = Net::new();
+        let files = TrustFiles::ca(Some(ca));
         let trust = runtime.block_on(async { net.trust(&files, Clock.deadline(lease)).await });
         trust.map_err(|why| Exit::Missing(format!("`--ask-ca`: {why}")))?;
     }
@@ -111,7 +112,8 @@ fn server(
     name: &str,
     data: Option<PathBuf>,
 ) -> Result<GuardedServer, String> {
-    let (cluster, called) = (&config.clusters[id], config.clusters.name(id));
+    let cluster = &config.clusters[id];
+    let called = config.clusters.name(id);
     match (&cluster.kind, data) {
         (kind, _) if kind.failover().is_none() || kind.is_spanning_patroni() => {
             Err(format!("`{called}` chooses its writer itself, so that no promotion would wait for a guard"))
@@ -129,8 +131,8 @@ fn server(
                 _ => None,
             });
             let servers: Vec<&HostPort> = servers.collect();
-            let (names, region): (Vec<String>, _) =
-                (servers.iter().map(ToString::to_string).collect(), config.regions.name(region));
+            let names: Vec<String> = servers.iter().map(ToString::to_string).collect();
+            let region = config.regions.name(region);
             match names.iter().position(|known| known == name || names.len() == 1) {
                 Some(at) => Ok(GuardedServer::Mysql(servers[at].clone(), own.login.clone())),
                 None if names.is_empty() => Err(format!("`{called}` has no server in {region}")),

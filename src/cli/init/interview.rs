@@ -205,7 +205,9 @@ fn validate(given: &InitArguments) -> Result<(), String> {
     let InitArguments {
         name, zone, regions, name_servers, witness, etcd, databases: servers, sentinels, ..
     } = given;
-    let (name, zone, witness) = (name.as_ref(), zone.as_ref(), witness.as_ref());
+    let name = name.as_ref();
+    let zone = zone.as_ref();
+    let witness = witness.as_ref();
     let answers = PartialAnswers { name, zone, regions, name_servers, witness, etcd, servers, sentinels };
     answers.validate().map_err(|conflict| conflict.to_string())
 }

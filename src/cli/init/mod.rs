@@ -160,19 +160,23 @@ fn answers(given: &InitArguments) -> Result<(Template, InitAnswers), Exit> {
 
 async fn database(given: &InitArguments, answers: &InitAnswers) -> Result<DatabaseServers, Exit> {
     let ca = given.database_ca.clone();
-    if let Some(system) = given.system.filter(|_| given.offline) {
+    if given.offline
+        && let Some(system) = given.system
+    {
         return DatabaseServers::assumed(system, given.databases.clone(), answers.regions[0].name(), ca)
             .map_err(refused);
     }
     let mut found = detect::servers(given, &given.databases).await?;
-    let (mut expected, mut patroni) = (None, None);
+    let mut expected = None;
+    let mut patroni = None;
     if detect::manager(given, &found) == Some(Manager::Patroni) {
         let firsts = answers.regions.each_ref().map(|region| {
             given.databases.iter().find(|it| it.region() == region.name()).expect("the answers are validated")
         });
         let (members, access) = patroni::survey(given, firsts).await?;
         found = detect::servers(given, &members).await?;
-        (expected, patroni) = (Some(Manager::Patroni), Some(access));
+        expected = Some(Manager::Patroni);
+        patroni = Some(access);
     }
     if given.sentinels.is_empty() {
         return Ok(DatabaseServers::detected(&found, expected, ca).map_err(refused)?.with_patroni(patroni));

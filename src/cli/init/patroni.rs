@@ -86,7 +86,9 @@ async fn ask(
         ..Request::new(method, &url, &trust)
     };
     // Reading needs no login, so the password goes only to a server that has answered like Patroni.
-    if let Some((user, password)) = access.login.as_ref().filter(|_| request.method != Method::GET) {
+    if let Some((user, password)) = access.login.as_ref()
+        && request.method != Method::GET
+    {
         let login = format!("Basic {}", base64(format!("{user}:{}", password.reveal())));
         request.headers.insert(AUTHORIZATION, login.parse().expect("Base64 is valid in a header"));
     }

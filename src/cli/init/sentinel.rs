@@ -33,7 +33,8 @@ pub(super) async fn survey(
 }
 
 async fn masters(given: &InitArguments, address: &HostPort) -> Result<Vec<Reply>, Failure> {
-    let (net, tls) = (Net::new(), given.database_ca.as_deref().map(|ca| TrustFiles::ca(Some(ca))));
+    let net = Net::new();
+    let tls = given.database_ca.as_deref().map(|ca| TrustFiles::ca(Some(ca)));
     let ask = async |user: Option<&str>, file: Option<&std::path::PathBuf>| {
         let password = file.cloned().map(SecretRef::File);
         let login = redis::Login { address, user, password: password.as_ref(), tls: tls.as_ref() };

@@ -41,9 +41,11 @@ pub(super) fn open(common: &Common, config: &Config, mut passed: PassedSockets) 
 
 /// `closes_sockets`: the predecessor listens on addresses that this configuration lacks.
 fn ensure_no_listener_is_lost(common: &Common, listeners: &Listeners, closes_sockets: bool) -> Done {
-    for fault in
-        listeners.unusable_certificates().chain(listeners.missing_addresses().filter(|_| closes_sockets))
-    {
+    let mut faults = Vec::from_iter(listeners.unusable_certificates());
+    if closes_sockets {
+        faults.extend(listeners.missing_addresses());
+    }
+    for fault in faults {
         let status: Status = client::get(&common.local(), "/v1/status", &[])?;
         if !status.listener_faults.iter().any(|it| it.is_down && it.listener == fault.listener) {
             return Err(Exit::Missing(format!("`{}` would serve no clients: {}", fault.listener, fault.why)));
@@ -100,7 +102,9 @@ fn port(key: &str, address: SocketAddr, passed: &mut PassedSockets) -> Result<st
 
 fn sockets(config: &Config, passed: &mut PassedSockets) -> Result<Sockets, Exit> {
     let threads = config.dns.udp_threads;
-    let (mut udp, mut tcp, mut rest) = (Vec::new(), Vec::new(), Vec::new());
+    let mut udp = Vec::new();
+    let mut tcp = Vec::new();
+    let mut rest = Vec::new();
     let of_unit = if PassedSockets::are_of_systemd() { passed.left_over() } else { Vec::new() };
     for address in &dns_addresses(&config.listen.dns, of_unit) {
         let datagrams = passed.udp(*address);

@@ -82,10 +82,11 @@ impl App {
         };
         let title = self.view.map(|view| self.sections()[view].title);
         // The selection follows its row, except on the first row: new problems appear there, and must be seen.
-        let followed = self.row_at(self.selected).filter(|_| self.selected > 0);
+        let followed = if self.selected > 0 { self.row_at(self.selected) } else { None };
         let followed = followed.map(|(section, row)| (section.title, row.name().to_owned()));
         self.view = listing.sections.iter().position(|section| Some(section.title) == title);
-        (self.listing, self.error) = (Some(listing), None);
+        self.listing = Some(listing);
+        self.error = None;
         self.list();
         if let Some((title, name)) = followed {
             let is_it = |(section, row): (&Section, &Row)| section.title == title && row.name() == name;
@@ -116,7 +117,10 @@ impl App {
             KeyCode::Backspace => {
                 self.filter.pop();
             }
-            KeyCode::Esc => (self.filter, self.is_typing) = (String::new(), false),
+            KeyCode::Esc => {
+                self.filter = String::new();
+                self.is_typing = false;
+            }
             KeyCode::Enter => {
                 self.is_typing = false;
                 return;
@@ -128,7 +132,8 @@ impl App {
     }
 
     fn navigate(&mut self, code: KeyCode) {
-        let (page, count) = (self.page.max(1), self.sections().len());
+        let page = self.page.max(1);
+        let count = self.sections().len();
         match code {
             KeyCode::Down | KeyCode::Char('j') => self.go(|at| at.saturating_add(1)),
             KeyCode::Up | KeyCode::Char('k') => self.go(|at| at.saturating_sub(1)),
@@ -141,7 +146,10 @@ impl App {
             }
             KeyCode::BackTab | KeyCode::Left => self.open(self.view.unwrap_or(count).checked_sub(1)),
             KeyCode::Char('p') if count > 0 => self.open(Some(PROBLEMS)),
-            KeyCode::Char('/') => (self.is_typing, self.details) = (true, None),
+            KeyCode::Char('/') => {
+                self.is_typing = true;
+                self.details = None;
+            }
             KeyCode::Enter => self.open_selected(),
             KeyCode::Esc if self.filter.is_empty() => self.open(None),
             KeyCode::Esc => {
@@ -160,7 +168,10 @@ impl App {
     }
 
     fn open(&mut self, view: Option<usize>) {
-        (self.view, self.details, self.selected, self.offset) = (view, None, 0, 0);
+        self.view = view;
+        self.details = None;
+        self.selected = 0;
+        self.offset = 0;
         self.list();
     }
 
@@ -191,7 +202,8 @@ impl App {
     fn list(&mut self) {
         let filter = self.filter.to_lowercase();
         let is_match = |row: &Row| filter.split_whitespace().all(|word| row.searched.contains(word));
-        let (mut items, mut matches) = (Vec::new(), Vec::new());
+        let mut items = Vec::new();
+        let mut matches = Vec::new();
         for (at, section) in self.sections().iter().enumerate() {
             let rows: Vec<_> = (0..section.rows.len()).filter(|row| is_match(&section.rows[*row])).collect();
             matches.push(rows.len());
@@ -208,7 +220,8 @@ impl App {
         self.selectable =
             (0..items.len()).filter(|at| matches!(items[*at], Item::Row(..) | Item::More(..))).collect();
         self.selected = self.selected.min(self.selectable.len().saturating_sub(1));
-        (self.items, self.matches) = (items, matches);
+        self.items = items;
+        self.matches = matches;
     }
 
     /// Scrolls as little as possible to show the selection in `height` lines. Returns the first visible item.

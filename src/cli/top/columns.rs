@@ -54,7 +54,9 @@ fn cells<'a>(
     cells: impl Iterator<Item = (&'a str, Style)>,
     room: usize,
 ) -> Vec<Span<'static>> {
-    let (widths, mut left, mut spans) = (widths(section, room), room, Vec::new());
+    let widths = widths(section, room);
+    let mut left = room;
+    let mut spans = Vec::new();
     for (column, (text, style)) in cells.enumerate() {
         let width = widths.get(column).map_or(left, |width| left.min(*width));
         let gap = GAP.min(left - width);

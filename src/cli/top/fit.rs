@@ -14,9 +14,10 @@ pub(super) fn one_line(text: &str) -> String {
 }
 
 pub(super) fn width(text: &str) -> usize {
-    match text.is_ascii() {
-        true => text.len(),
-        false => Span::raw(text).styled_graphemes(Style::new()).map(|it| columns(it.symbol)).sum(),
+    if text.is_ascii() {
+        text.len()
+    } else {
+        Span::raw(text).styled_graphemes(Style::new()).map(|it| columns(it.symbol)).sum()
     }
 }
 
@@ -55,7 +56,7 @@ pub(super) fn wrap(mut text: &str, room: usize) -> Vec<&str> {
     let mut lines = Vec::new();
     while let Some(first) = text.chars().next() {
         let fits = fitting(text, room).max(first.len_utf8());
-        let space = text[..fits].rfind(' ').filter(|_| fits < text.len());
+        let space = if fits < text.len() { text[..fits].rfind(' ') } else { None };
         let (line, rest) = text.split_at(space.map_or(fits, |space| space + 1));
         lines.push(line);
         text = rest;

@@ -86,7 +86,8 @@ impl Listing {
         let mut tables = titled(status, true);
         // Where clients are sent matters more than the evidence for it.
         tables.sort_by_key(|(title, _)| !matches!(*title, "Regions" | "Services"));
-        let (usage, copies) = (store_usage(status), store_copies(status));
+        let usage = store_usage(status);
+        let copies = store_copies(status);
         if copies.is_some() || !usage.is_empty() {
             let table = copies.unwrap_or_else(|| Table::new(&["SHARED STORE"], Vec::new()));
             tables.push(("Store", table.with_notes(usage)));

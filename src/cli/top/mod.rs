@@ -71,7 +71,8 @@ fn show(common: Common) -> io::Result<()> {
 }
 
 fn event_loop(terminal: &mut FullScreen, events: &Receiver<Event>) -> io::Result<()> {
-    let (mut app, colour) = (App::default(), text::colour(false));
+    let mut app = App::default();
+    let colour = text::colour(false);
     loop {
         terminal.draw(|frame| screen::draw(frame, &mut app, Clock.now(), colour))?;
         // Keys that arrive faster than frames are drawn share one frame.
@@ -118,7 +119,8 @@ fn watch_signals(sender: &Sender<Event>) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
     for kind in [SignalKind::terminate(), SignalKind::interrupt(), SignalKind::hangup(), SignalKind::quit()] {
         let _context = runtime.enter();
-        let (mut signal, sender) = (signal(kind)?, sender.clone());
+        let mut signal = signal(kind)?;
+        let sender = sender.clone();
         runtime.spawn(async move {
             signal.recv().await;
             let _ = sender.send(Event::End(Ok(())));

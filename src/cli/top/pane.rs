@@ -14,9 +14,10 @@ const INDENT: usize = 12;
 /// How many problems there are.
 pub(super) fn counts(tally: Tally, is_current: bool) -> Line<'static> {
     let level = if tally.critical + tally.needs_operator > 0 { Level::Critical } else { Level::Warning };
-    let counts = match tally == Tally::default() {
-        true => "No problems".green().bold(),
-        false => Span::styled(tally.to_string(), style(level.paint()).bold()),
+    let counts = if tally == Tally::default() {
+        "No problems".green().bold()
+    } else {
+        Span::styled(tally.to_string(), style(level.paint()).bold())
     };
     Line::from(vec![Span::raw(if is_current { " " } else { " Last known: " }), counts])
 }
@@ -49,9 +50,10 @@ pub(super) fn lines(problems: &[Problem], room: usize, height: usize) -> Vec<Lin
         }
         // Nobody should run half a command, or approve half a question.
         let fits = problem.commands.len() <= 1 + spare && problem.commands.iter().all(|it| width(it) <= room);
-        let commands = match fits && is_complete {
-            true => problem.commands.clone(),
-            false => vec![cut("For the commands, press p, select this problem, and press Enter.", room)],
+        let commands = if fits && is_complete {
+            problem.commands.clone()
+        } else {
+            vec![cut("For the commands, press p, select this problem, and press Enter.", room)]
         };
         spare -= commands.len() - 1;
         lines.extend(commands.into_iter().map(|it| Line::from(vec![pad("", INDENT).into(), it.cyan()])));
@@ -74,7 +76,8 @@ fn choose(problems: &[Problem], number: usize) -> Vec<&Problem> {
 
 /// The description in at least one line and at most `height` lines. A long one leaves lines for other problems.
 fn text(problem: &Problem, room: usize, height: usize) -> Vec<String> {
-    let (mut rest, mut lines) = (problem.text.as_str(), Vec::new());
+    let mut rest = problem.text.as_str();
+    let mut lines = Vec::new();
     for line in wrap(rest, room).into_iter().take(height.min(3) - 1) {
         if line.len() < rest.len() {
             lines.push(line.to_owned());

@@ -16,7 +16,8 @@ const LIST_MIN: usize = 7;
 
 pub(super) fn draw(frame: &mut Frame, app: &mut App, now: Now, colour: bool) {
     let area = frame.area();
-    let (room, height) = (usize::from(area.width), usize::from(area.height));
+    let room = usize::from(area.width);
+    let height = usize::from(area.height);
     let is_current = app.freshness(now) == Freshness::Current;
     let mut lines = heading(app, now, room, height);
     let left = height.saturating_sub(lines.len());
@@ -111,20 +112,21 @@ fn with_right(mut spans: Vec<Span<'static>>, right: &str, room: usize) -> Line<'
 
 /// A rule with the names of the views. It scrolls to the current view.
 fn views(app: &App, room: usize) -> Line<'static> {
-    let titles =
-        app.sections().iter().zip(&app.matches).map(|(section, matches)| match app.filter.is_empty() {
-            true => section.title.to_owned(),
-            false => format!("{} {matches}", section.title),
-        });
+    let titles = app.sections().iter().zip(&app.matches).map(|(section, matches)| {
+        if app.filter.is_empty() { section.title.to_owned() } else { format!("{} {matches}", section.title) }
+    });
     let titles: Vec<_> = std::iter::once("Overview".to_owned()).chain(titles).collect();
     let current = app.view.map_or(0, |view| view + 1);
     let fits = |titles: &[String]| titles.iter().map(|title| title.len() + 2).sum::<usize>() + 2 <= room;
     let first = (0..current).find(|first| fits(&titles[*first..=current])).unwrap_or(current);
     let last = (current..titles.len()).rfind(|last| fits(&titles[first..=*last])).unwrap_or(current);
     let mut spans = vec![if first > 0 { "<".cyan() } else { "─".cyan() }];
-    spans.extend((first..=last).map(|at| match at == current {
-        true => format!("[{}]", titles[at]).cyan().bold().reversed(),
-        false => format!(" {} ", titles[at]).cyan(),
+    spans.extend((first..=last).map(|at| {
+        if at == current {
+            format!("[{}]", titles[at]).cyan().bold().reversed()
+        } else {
+            format!(" {} ", titles[at]).cyan()
+        }
     }));
     spans.extend((last + 1 < titles.len()).then(|| ">".cyan()));
     spans.push("─".repeat(room).cyan());
@@ -147,7 +149,7 @@ fn list(app: &mut App, room: usize, height: usize) -> Vec<Line<'static>> {
         return vec![Line::from(text)];
     }
     // The headings of a single table do not scroll.
-    let headings = app.view.filter(|_| height > 1).map(Item::Headings);
+    let headings = if height > 1 { app.view.map(Item::Headings) } else { None };
     let height = height - usize::from(headings.is_some());
     let offset = app.scroll(height);
     let selected = app.selectable.get(app.selected).copied();

@@ -174,7 +174,8 @@ fn scrolling_and_filtering_reach_every_service_and_keep_the_problems() {
 
 #[test]
 fn a_refresh_keeps_the_selection_and_survives_a_table_that_disappears() {
-    let (mut app, idle) = (incident(50, 0), work(0, ""));
+    let mut app = incident(50, 0);
+    let idle = work(0, "");
     write(&mut app, "\t\t\tjjjjj");
     app.update(Ok(listing(&status(&[], 3..50), Ok(&idle))));
     assert_shows(&text(&mut app), &["[Services]", ">shop-00005"]);

@@ -121,7 +121,8 @@ impl<'a> Door<'a> {
 
     /// Probes every member, and runs the quorum probe if the system has one.
     async fn ask(&self) -> Asked {
-        let (config, net) = (Arc::clone(&self.config), self.net.clone());
+        let config = Arc::clone(&self.config);
+        let net = self.net.clone();
         let asking = asked(config, net);
         let asked = match self.from {
             None => asking.await,

@@ -25,7 +25,8 @@ impl Drop for Server {
 /// Starts a single node on loopback, with these ports for its API and for AMQP.
 fn start(house: &House, api: u16, amqp: u16) -> Server {
     let epmd = find("epmd", "erlang-base", &[]);
-    let (home, n) = (house.path("home"), house.path("rabbitmq"));
+    let home = house.path("home");
+    let n = house.path("rabbitmq");
     for directory in [&home, &n.join("log")] {
         std::fs::create_dir_all(directory).unwrap();
     }

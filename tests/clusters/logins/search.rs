@@ -150,7 +150,8 @@ plugins.security.allow_default_init_securityindex: true
     let house = House::new("opensearch-quorum");
     let home = OPENSEARCH.secured_home();
     write_security_files(&house, &home);
-    let (files, plain) = (house.path("."), OPENSEARCH.launch_from(home));
+    let files = house.path(".");
+    let plain = OPENSEARCH.launch_from(home);
     let launch: Launch = Box::new(move |net, n, size, directory| {
         let command = plain(net, n, size, directory);
         copy_directory(&files, directory);

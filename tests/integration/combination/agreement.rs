@@ -102,8 +102,10 @@ impl Resolver {
 
 /// `in_dns`: the fraction of DNS answers that have each region.
 fn check_serving(site: &Site, service: Service, clients: Clients, in_dns: &Shares, verdict: &mut Verdict) {
-    let (config, id) = (&site.daemon.setup().config, site.id(service).unwrap());
-    let (snapshot, client) = (site.serving.as_ref().unwrap(), Some(network(clients).first()));
+    let config = &site.daemon.setup().config;
+    let id = site.id(service).unwrap();
+    let snapshot = site.serving.as_ref().unwrap();
+    let client = Some(network(clients).first());
     let served = config.regions.names().filter_map(|name| {
         let question =
             serving::Question { service: config.services.name(id), region: name, address: None, client };
@@ -117,7 +119,8 @@ fn check_serving(site: &Site, service: Service, clients: Clients, in_dns: &Share
         .check(Rule::Serving, agrees, || format!("{service:?} has {in_dns:?}, and pollers get {served:?}"));
     let views =
         |it: &serving::ServingState| Vec::from_iter(it.services().values().map(serving::ShownService::view));
-    let (kept, fresh) = (views(snapshot), views(&serving::ServingState::of(&site.daemon)));
+    let kept = views(snapshot);
+    let fresh = views(&serving::ServingState::of(&site.daemon));
     verdict.check(Rule::Serving, kept == fresh, || format!("pollers still get {kept:?}, not {fresh:?}"));
 }
 
@@ -213,11 +216,10 @@ impl WhatIf {
             let view = pointsman_report::explain(&site.daemon, service.host(), Some(&network(clients)), now)
                 .unwrap();
             let output = text(self.0.services.iter().find(|it| it.names.contains(&view.name)).unwrap());
-            let each =
-                view.answers.iter().map(|(region, share)| match share.filter(|_| view.answers.len() > 1) {
-                    Some(share) => format!("{region} {share}"),
-                    None => region.clone(),
-                });
+            let each = view.answers.iter().map(|(region, share)| match share {
+                Some(share) if view.answers.len() > 1 => format!("{region} {share}"),
+                _ => region.clone(),
+            });
             let real = each.collect::<Vec<_>>().join(" + ");
             let (regions, addresses) = output.split_once(" (").unwrap_or((output, ""));
             let count = || crate::pools::answered(&site.daemon, site.id(service).unwrap()).len();

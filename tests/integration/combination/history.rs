@@ -178,10 +178,10 @@ impl History {
     /// Follows a change of `facts`, or of the time. `may_skip_wait`: the floor or another region may end its wait.
     pub fn update(&mut self, failback: Failback, had_clients: bool, may_skip_wait: bool, now: u64) {
         let was_back = self.is_back;
-        match self.facts.is_fit() {
-            false => self.fail(failback, now),
-            true if was_back < Known::Yes => self.recover(failback, had_clients, may_skip_wait, now),
-            true => {}
+        if !self.facts.is_fit() {
+            self.fail(failback, now);
+        } else if was_back < Known::Yes {
+            self.recover(failback, had_clients, may_skip_wait, now);
         }
         if was_back.min(self.is_back) < Known::Yes {
             self.away_at = now;
@@ -220,7 +220,8 @@ impl History {
         let facts = self.facts;
         let is_healthy = facts.state == State::Healthy && facts.is_measured;
         let [earliest, latest] = self.waits_since;
-        self.waits_since = [earliest.or(Some(now)), latest.or(Some(now)).filter(|_| is_healthy)];
+        let latest = if is_healthy { latest.or(Some(now)) } else { None };
+        self.waits_since = [earliest.or(Some(now)), latest];
         let has_waited =
             |bound: usize| self.waits_since[bound].is_some_and(|at| now - at >= failback.waits()[bound]);
         let waited = [Known::No, Known::Perhaps, Known::Yes][(0..2).filter(|it| has_waited(*it)).count()];

@@ -96,9 +96,10 @@ impl Keys {
         let over = [0, 100, 400][rng.usize(..3)];
         let auto = Failback::Auto { after, grows: after > 0 && rng.bool(), over, forgives: rng.bool() };
         let failback = [Failback::Manual, Failback::Unset, Failback::Unset, auto][rng.usize(..8).min(3)];
+        let floor = rng.choice([34, 50, 100]);
         Self {
             failback,
-            floor: rng.choice([34, 50, 100]).filter(|_| failback != Failback::Manual && rng.bool()),
+            floor: if failback != Failback::Manual && rng.bool() { floor } else { None },
             spill: rng.u8(..3) == 0,
             all_down: ["serve_all", "serve_first", "nodata", "servfail"][rng.usize(..4)],
             ..Self::plain(regions, rng)
@@ -116,8 +117,8 @@ impl Keys {
     }
 
     pub fn policy_of(&self, clients: Clients) -> Policy {
-        let near = self.near.iter().filter(|_| clients == Clients::Near);
-        Policy::Failover(near.chain([&self.policy]).cloned().collect())
+        let near = if clients == Clients::Near { self.near.as_ref() } else { None };
+        Policy::Failover(near.into_iter().chain([&self.policy]).cloned().collect())
     }
 
     pub fn policy_text(&self) -> String {

@@ -125,7 +125,7 @@ impl<'a> Run<'a> {
         let is_drained = |nth: u8| nth == DRAINED && self.drained_addresses.contains(&first);
         let usable = MEMBERS.into_iter().filter(|nth| !is_drained(*nth) && !state.fails(*nth));
         let has_addresses = !self.layout.has_pools() || (usable.count() >= 2 && !state.fails(IPV6));
-        let home = self.db_home.filter(|_| agree && state != State::Unknown);
+        let home = if agree && state != State::Unknown { self.db_home } else { None };
         self.db_home = home.map(|home| if is_fit && has_addresses { first } else { home });
     }
 
@@ -145,7 +145,7 @@ impl<'a> Run<'a> {
         match *event {
             Event::Wait(seconds) => self.wait(seconds),
             Event::Turn(region, State::Unknown) => {
-                self.moving_nothing(|run| run.turn(None, region, State::Unknown))
+                self.moving_nothing(|run| run.turn(None, region, State::Unknown));
             }
             Event::Turn(region, State::Dead) => self.lose(region),
             Event::Turn(region, state) => self.turn(None, region, state),
@@ -166,7 +166,7 @@ impl<'a> Run<'a> {
             }
             Event::Order(ref order) => self.order(order),
             Event::Reload { version } if version == self.version => {
-                self.moving_nothing(|run| run.reload(version))
+                self.moving_nothing(|run| run.reload(version));
             }
             Event::Reload { version } => self.reload(version),
             Event::Restart(site) => self.restart(site % sites),
@@ -192,7 +192,8 @@ impl<'a> Run<'a> {
         for site in (0..self.layout.sites).filter(|site| sees(*site)) {
             self.sites.all[site].states.insert(region, state);
         }
-        let (own_checks, has_pools) = (self.layout.own_checks, self.layout.has_pools());
+        let own_checks = self.layout.own_checks;
+        let has_pools = self.layout.has_pools();
         for (_, service, History { facts, .. }) in self.histories(region).filter(|it| sees(it.0)) {
             facts.is_measured = state != State::Unknown;
             facts.has_pool = has_pools;
@@ -312,7 +313,7 @@ impl<'a> Run<'a> {
         let general = self.overrides.get(&region).copied();
         let own = self.drained_for_web.contains(&region).then_some(OverrideKind::Drain);
         for (_, service, history) in self.histories(region) {
-            history.facts.order = own.filter(|_| service == Service::Web).or(general);
+            history.facts.order = if service == Service::Web { own.or(general) } else { general };
         }
     }
 
@@ -410,8 +411,10 @@ impl<'a> Run<'a> {
             && site.states.values().all(|state| *state != State::Unknown)
             && (!self.spills() || (self.layout.sites == 1 && site.loads.values().all(Option::is_some)));
         self.turn(None, lost, State::Dead);
-        for service in self.services().filter(|_| is_steady) {
-            what_if.check(|it| &it.after, &self.sites.all[0], service, self.sites.now, &mut self.verdict);
+        if is_steady {
+            for service in self.services() {
+                what_if.check(|it| &it.after, &self.sites.all[0], service, self.sites.now, &mut self.verdict);
+            }
         }
     }
 
@@ -444,7 +447,9 @@ impl<'a> Run<'a> {
             }
         }
         let mut fresh = Sites::start(self.layout, &self.setup(self.version), LOW_LOAD);
-        if let Some(home) = self.db_home.filter(|_| !self.dials.contains_key(&Service::Db)) {
+        if let Some(home) = self.db_home
+            && !self.dials.contains_key(&Service::Db)
+        {
             fresh.order(fresh.request(&Order::Dial(Service::Db, vec![(home, 100)])).unwrap());
         }
         let dials = self.dials.iter().map(|(service, shares)| Order::Dial(*service, shares.clone()));
@@ -483,10 +488,12 @@ impl<'a> Run<'a> {
     }
 
     fn check(&mut self) {
-        for site in (0..self.layout.sites).filter(|_| self.layout.has_pools()) {
-            self.check_pools(site, Service::Web);
-            self.check_pools(site, Service::Db);
-            self.check_signing(site);
+        if self.layout.has_pools() {
+            for site in 0..self.layout.sites {
+                self.check_pools(site, Service::Web);
+                self.check_pools(site, Service::Db);
+                self.check_signing(site);
+            }
         }
         for (&(site, service), oracle) in &mut self.oracles {
             let site = &self.sites.all[site];

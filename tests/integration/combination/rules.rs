@@ -160,7 +160,9 @@ impl Oracle {
                 check(Rule::Floor, self.needs_floor());
             }
             for (region, share) in answer {
-                if let Some(since) = self.regions[region].ramps_since.filter(|_| self.dial.is_empty()) {
+                if self.dial.is_empty()
+                    && let Some(since) = self.regions[region].ramps_since
+                {
                     check(
                         Rule::Ramp,
                         *share <= 0.051 + (now - since) as f64 / self.keys.failback.ramp() as f64,
@@ -171,9 +173,10 @@ impl Oracle {
             let by_dial = Some(dialled(&self.dial, &usable)).filter(|shares| !shares.is_empty());
             let spills = self.keys.spill && !keeps.is_empty() && by_dial.is_none();
             let expected = by_dial.unwrap_or_else(|| self.keys.policy_of(clients).shares(&usable));
-            match spills {
-                true => check(Rule::Spill, self.spills_within_bounds(clients, &expected, keeps)),
-                false => check(Rule::Shares, are_equal(answer, &expected)),
+            if spills {
+                check(Rule::Spill, self.spills_within_bounds(clients, &expected, keeps));
+            } else {
+                check(Rule::Shares, are_equal(answer, &expected));
             }
         }
         for (region, history) in &mut self.regions {
@@ -302,7 +305,7 @@ impl Oracle {
         let has_keep = |(region, share): (&Region, &f64)| {
             answer.get(region).unwrap_or(&0.0) + 1e-6 >= share * keeps.get(region).unwrap_or(&1.0)
         };
-        let rule = self.keys.near.as_ref().filter(|_| clients == Clients::Near);
+        let rule = if clients == Clients::Near { self.keys.near.as_ref() } else { None };
         let is_in_rule =
             |shares: &Shares| rule.is_some_and(|rule| shares.keys().all(|it| rule.is_regular(*it)));
         expected.iter().all(has_keep) && (!is_in_rule(expected) || is_in_rule(answer))

@@ -101,9 +101,11 @@ impl Scenario {
     pub fn simpler(&self) -> Vec<Self> {
         let without = |at: usize| [&self.events[..at], &self.events[at + 1..]].concat();
         let (head, tail) = self.events.split_at(self.events.len() / 2);
-        let halves = [head.to_vec(), tail.to_vec()].into_iter().filter(|_| !head.is_empty());
-        let shorter =
-            halves.chain((0..self.events.len()).map(without)).map(|events| Self { events, ..self.clone() });
+        let halves = if head.is_empty() { Vec::new() } else { vec![head.to_vec(), tail.to_vec()] };
+        let shorter = halves
+            .into_iter()
+            .chain((0..self.events.len()).map(without))
+            .map(|events| Self { events, ..self.clone() });
         shorter
             .chain(self.layout.simpler().into_iter().map(|layout| Self { layout, ..self.clone() }))
             .collect()
@@ -128,7 +130,8 @@ fn event(layout: &Layout, repairs: &mut Vec<Event>, rng: &mut Rng) -> Event {
             (Event::Cluster(region, api), Event::Cluster(region, Api::Ready))
         }
         59..66 if layout.web.iter().any(|keys| keys.spill) => {
-            return Event::Load(region, rng.choice([20.0, 80.0, 150.0, 200.0]).filter(|_| rng.u8(..6) > 0));
+            let load = rng.choice([20.0, 80.0, 150.0, 200.0]);
+            return Event::Load(region, if rng.u8(..6) > 0 { load } else { None });
         }
         66..71 => {
             let kinds = [OverrideKind::Drain, OverrideKind::Drain, OverrideKind::Force, OverrideKind::Hold];

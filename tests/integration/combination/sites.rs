@@ -188,7 +188,9 @@ impl Sites {
             site.frames.append(&mut write.frames);
             site.daemon.stored(site.store.write(write), self.now);
         }
-        if let Some(work) = aftermath.shared.filter(|_| site.is_connected) {
+        if site.is_connected
+            && let Some(work) = aftermath.shared
+        {
             let writes = [work.own].into_iter().chain(work.write.map(|write| write.changes));
             for changes in writes.filter(|changes| !changes.is_empty()) {
                 self.change(&changes);
@@ -284,13 +286,16 @@ impl Sites {
 
     /// The request for an order, with the flags of all guards; `None` if its service does not exist.
     pub fn request(&self, order: &Order) -> Option<OrderRequest> {
-        let part = |target, is_drained: &bool| match is_drained {
-            true => OrderKind::DrainPart {
-                target,
-                expires: self.now.wall + Duration::from_secs(48 * 3600),
-                even_if_empty: true,
-            },
-            false => OrderKind::ReleasePart { target },
+        let part = |target, is_drained: &bool| {
+            if *is_drained {
+                OrderKind::DrainPart {
+                    target,
+                    expires: self.now.wall + Duration::from_secs(48 * 3600),
+                    even_if_empty: true,
+                }
+            } else {
+                OrderKind::ReleasePart { target }
+            }
         };
         let what = match order {
             Order::Address(region, on) => part(DrainTarget::of_address(member(*region, DRAINED)), on),
@@ -308,9 +313,10 @@ impl Sites {
                 let service = site.daemon.setup().config.services.name(site.id(*service)?).to_string();
                 let shares: BTreeMap<_, _> =
                     shares.iter().map(|(it, share)| (it.to_string(), *share)).collect();
-                match shares.is_empty() {
-                    true => OrderKind::ReleaseDial { service },
-                    false => OrderKind::Dial { service, shares, expires: None, even_if: EvenIf::default() },
+                if shares.is_empty() {
+                    OrderKind::ReleaseDial { service }
+                } else {
+                    OrderKind::Dial { service, shares, expires: None, even_if: EvenIf::default() }
                 }
             }
         };

@@ -46,7 +46,8 @@ fn parse(text: &str) -> Result<Config, String> {
 }
 
 fn image(config: &Config, records: &str) -> Arc<Image> {
-    let (text, apex) = (SourceText::new("x", format!("{ZONE}{records}")), Name::parse("x.test").unwrap());
+    let text = SourceText::new("x", format!("{ZONE}{records}"));
+    let apex = Name::parse("x.test").unwrap();
     let zone = pointsman_zone::parse(&text, &apex, &mut |_: &Path| Err(String::new())).unwrap().0;
     Image::build(&[zone], config).unwrap().0
 }
@@ -81,7 +82,8 @@ impl Site {
         let config = parse(CONFIG).unwrap();
         let image = image(&config, "");
         let clusters = ["eu", "us"].map(|region| (region.to_owned(), Arc::default())).into();
-        let (outcome, now) = (Reconciled::default(), Timestamp::UNIX_EPOCH);
+        let outcome = Reconciled::default();
+        let now = Timestamp::UNIX_EPOCH;
         let mut site = Self { config, image, clusters, outcome, is_follower: false, now };
         for (region, namespace) in [("eu", "shop"), ("us", "shop"), ("eu", "blog"), ("us", "blog")] {
             let status = json!({"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}});
@@ -114,7 +116,8 @@ impl Site {
     fn after(&mut self, seconds: u64, accepted: &[String]) {
         self.now += Duration::from_secs(seconds);
         let Self { config, image, clusters, is_follower, now, .. } = &*self;
-        let (is_follower, now) = (*is_follower, *now);
+        let is_follower = *is_follower;
+        let now = *now;
         let inputs = Inputs { config, image, clusters, is_follower, has_updates: true, accepted, now };
         // Through JSON, as over a restart.
         let ledger = serde_json::from_str(&serde_json::to_string(&self.outcome.ledger).unwrap()).unwrap();
@@ -221,7 +224,8 @@ fn a_bad_object_affects_only_itself() {
 
 #[test]
 fn a_change_takes_effect_when_it_is_valid_and_all_clusters_have_it() {
-    let (mut site, old) = (Site::new(), object("shop", "web", "web.apps"));
+    let mut site = Site::new();
+    let old = object("shop", "web", "web.apps");
     let new = with(old.clone(), "policy", json!({"failover": ["us", "eu"]}));
     site.apply("eu", &old);
     site.apply("us", &old);
@@ -248,7 +252,8 @@ fn a_change_takes_effect_when_it_is_valid_and_all_clusters_have_it() {
 #[test]
 fn the_first_owner_keeps_a_name_at_all_sites() {
     let [shop, blog] = ["shop", "blog"].map(|namespace| object(namespace, "web", "web.apps"));
-    let (mut leader, mut follower) = (Site::new(), Site { is_follower: true, ..Site::new() });
+    let mut leader = Site::new();
+    let mut follower = Site { is_follower: true, ..Site::new() };
     [&shop, &blog].into_iter().for_each(|object| leader.apply("eu", object));
     [&blog, &shop].into_iter().for_each(|object| follower.apply("eu", object));
     assert_eq!(
@@ -271,9 +276,11 @@ fn the_first_owner_keeps_a_name_at_all_sites() {
 
 #[test]
 fn a_site_without_state_keeps_refusals_until_it_has_listed_all_clusters() {
-    let (mut site, old) = (Site::new(), object("shop", "web", "web.apps"));
+    let mut site = Site::new();
+    let old = object("shop", "web", "web.apps");
     let new = with(old.clone(), "policy", json!({"failover": ["us", "eu"]}));
-    let (owner, thief) = (object("shop", "api", "api.apps"), object("blog", "api", "api.apps"));
+    let owner = object("shop", "api", "api.apps");
+    let thief = object("blog", "api", "api.apps");
     for (region, object) in [("us", &old), ("eu", &new), ("us", &owner), ("eu", &thief)] {
         site.apply(region, object);
     }
@@ -320,7 +327,8 @@ fn a_wildcard_protects_its_names_unless_a_claim_is_narrower() {
 
 #[test]
 fn a_name_that_was_taken_before_the_object_had_an_address_stays_taken() {
-    let (mut site, target) = (Site::new(), json!({"kind": "Service", "name": "late"}));
+    let mut site = Site::new();
+    let target = json!({"kind": "Service", "name": "late"});
     site.apply("eu", &with(object("shop", "web", "web.apps"), "targetRef", target));
     // Services are compiled with the zone's file, which lacks the records of dynamic updates.
     let file = std::mem::replace(&mut site.image, image(&site.config, "web.apps A 192.0.2.7\n"));
@@ -350,7 +358,8 @@ fn an_empty_server_changes_nothing() {
 
 #[test]
 fn a_held_deletion_completes_no_rollout() {
-    let (mut site, old) = (Site::new(), object("shop", "web", "web.apps"));
+    let mut site = Site::new();
+    let old = object("shop", "web", "web.apps");
     site.apply("eu", &old);
     site.apply("us", &with(old, "policy", json!({"failover": ["us", "eu"]})));
     site.clusters.insert("eu".to_owned(), Arc::default());

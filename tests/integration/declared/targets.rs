@@ -90,7 +90,8 @@ fn the_narrowest_network_gives_the_public_address() {
 
 #[test]
 fn an_object_is_ready_only_if_its_names_are_served() {
-    let (mut site, web) = (Site::new(), object("shop", "web", "web.apps"));
+    let mut site = Site::new();
+    let web = object("shop", "web", "web.apps");
     site.apply("eu", &object("shop", "web", "file.apps"));
     site.expect("", "NotServed");
     site.apply("eu", &with(web.clone(), "policy", json!("us")));
@@ -105,12 +106,15 @@ fn an_object_is_ready_only_if_its_names_are_served() {
 
 #[test]
 fn a_new_target_gets_no_clients_at_the_address_of_the_old_one() {
-    let (mut cleared, web, pending) = (Site::new(), object("shop", "web", "web.apps"), balanced("shop", &[]));
+    let mut cleared = Site::new();
+    let web = object("shop", "web", "web.apps");
+    let pending = balanced("shop", &[]);
     cleared.apply("eu", &web);
     cleared.put("eu", ObjectKind::Service, &pending);
     cleared.expect("192.0.2.1", "NoAddress");
 
-    let (mut recreated, mut replaced) = (cleared.clone(), cleared);
+    let mut recreated = cleared.clone();
+    let mut replaced = cleared;
     recreated.event("eu", ObjectKind::Service, &pending, true);
     recreated.put("eu", ObjectKind::Service, &pending);
     replaced.put("eu", ObjectKind::Ingress, &pending);

@@ -116,7 +116,8 @@ fn memory_is_bounded_and_the_order_of_lines_does_not_matter() {
     let mut rng = Rng::with_seed(1);
     let mut all: Vec<_> = (0..20_000)
         .map(|at| {
-            let (region, time) = (["eu", "us"][at % 2], rng.u16(1..300));
+            let region = ["eu", "us"][at % 2];
+            let time = rng.u16(1..300);
             format!("{at} 10.{}.{}.1 {region} {time} 192.0.{}.53", rng.u8(..4), rng.u8(..25), rng.u8(..30))
         })
         .collect();
@@ -165,7 +166,8 @@ fn sample_lines_are_validated() {
 
 #[test]
 fn a_header_names_the_columns_of_the_following_lines() {
-    let (mut columns, client) = (Columns::default(), address("192.0.2.1"));
+    let mut columns = Columns::default();
+    let client = address("192.0.2.1");
     let sample = RoundTrip { at: 60, client, region: "eu", milliseconds: 5, resolver: None };
     for (line, expected) in [
         ("\u{feff}Region,agent,RTT_ms,ip,timestamp\r\n", Ok(None)),

@@ -23,7 +23,8 @@ struct Client {
 impl Client {
     /// Time grows with distance, except that every fifth client has a detour to its nearest region.
     fn new(nth: usize, rng: &mut Rng) -> Self {
-        let (north, east) = (rng.f64() * 100.0 - 40.0, rng.f64() * 240.0 - 120.0);
+        let north = rng.f64() * 100.0 - 40.0;
+        let east = rng.f64() * 240.0 - 120.0;
         let mut times =
             REGIONS.map(|(_, latitude, longitude)| 10.0 + (north - latitude).hypot(east - longitude));
         let mut order = [0, 1, 2, 3, 4];

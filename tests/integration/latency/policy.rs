@@ -32,7 +32,8 @@ fn cities() -> GeoWorld {
 
 #[test]
 fn the_map_orders_regions_and_distance_fills_in() {
-    let (config, world) = (config("fastest", &REGIONS, "").unwrap(), with_map(cities(), map(GROUPS)));
+    let config = config("fastest", &REGIONS, "").unwrap();
+    let world = with_map(cities(), map(GROUPS));
     let service = config.services.values().next().unwrap();
     let audience = Audience::new(service, &world).unwrap();
     for (client, order, reason) in [
@@ -65,7 +66,8 @@ fn the_map_orders_regions_and_distance_fills_in() {
 fn without_measurements_it_is_nearest_and_a_map_does_not_change_nearest() {
     let [fastest, nearest] = ["fastest", "nearest"].map(|kind| config(kind, &REGIONS, "").unwrap());
     let [fastest, nearest] = [&fastest, &nearest].map(|config| config.services.values().next().unwrap());
-    let (plain, measured) = (cities(), with_map(cities(), map(GROUPS)));
+    let plain = cities();
+    let measured = with_map(cities(), map(GROUPS));
     for network in plain.joint_examples(&measured) {
         let [plain, measured] = [&plain, &measured].map(|world| world.lookup(network.first()).facts);
         assert_eq!(Tree::of(fastest, plain), Tree::of(nearest, plain), "{network}");

@@ -43,9 +43,10 @@ fn expand<'a>(text: &mut &'a str) -> Vec<Vec<&'a str>> {
     let (name, rest) =
         rest.split_at(rest.find(|c: char| !c.is_alphanumeric() && !"_*".contains(c)).unwrap_or(rest.len()));
     *text = rest;
-    match eat(text, "::") || eat(text, "as ") {
-        true => expand(text).into_iter().map(|tail| iter::once(name).chain(tail).collect()).collect(),
-        false => vec![vec![name]],
+    if eat(text, "::") || eat(text, "as ") {
+        expand(text).into_iter().map(|tail| iter::once(name).chain(tail).collect()).collect()
+    } else {
+        vec![vec![name]]
     }
 }
 
@@ -63,7 +64,7 @@ fn root_names(sources: &Sources) -> BTreeMap<&str, &str> {
                 names.extend(items.map(|found| (found.get(1).unwrap().as_str(), module)));
             }
             [module, .., name] if modules.contains(module) && !name.is_empty() => {
-                names.extend([(name, module)])
+                names.extend([(name, module)]);
             }
             _ => {}
         }
@@ -74,7 +75,8 @@ fn root_names(sources: &Sources) -> BTreeMap<&str, &str> {
 
 /// The dependencies between top-level modules that lie on or between cycles.
 fn cycles(sources: &Sources) -> BTreeSet<(&str, &str)> {
-    let (names, start) = (root_names(sources), Regex::new(r"(?-u:\b)(?:crate::|(?:super::)+)").unwrap());
+    let names = root_names(sources);
+    let start = Regex::new(r"(?-u:\b)(?:crate::|(?:super::)+)").unwrap();
     let mut edges = BTreeSet::new();
     for (module, text) in sources.iter().filter(|(module, _)| !module.is_empty()) {
         let reaches_root =

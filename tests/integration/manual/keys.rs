@@ -131,7 +131,8 @@ fn shared_rows(path: &str, schema: &Value) -> Vec<Row> {
 fn section(path: &str, schema: &Value, listed_above: &[Row]) -> String {
     let shared = shared_rows(path, schema);
     let (heading, inline_max) = if path.is_empty() { ("##", 0) } else { ("###", INLINE_KEYS_MAX) };
-    let (mut rows, mut sections) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut sections = Vec::new();
     let mut pending = Vec::from_iter(children(schema).into_iter().rev());
     while let Some((key, value)) = pending.pop() {
         // The schema has these keys, but they are valid only in a single check.

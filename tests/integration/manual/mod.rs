@@ -61,7 +61,9 @@ fn commands(page: &str) -> BTreeSet<String> {
 /// Splits a command into arguments as a shell does. Optional arguments in brackets are dropped.
 fn words(command: &str) -> Vec<String> {
     let command = command.split(" [").next().unwrap();
-    let (mut words, mut word, mut quote) = (Vec::new(), String::new(), None);
+    let mut words = Vec::new();
+    let mut word = String::new();
+    let mut quote = None;
     for letter in command.chars() {
         match (letter, quote) {
             ('"' | '\'', None) => quote = Some(letter),
@@ -87,7 +89,8 @@ fn run(arguments: &[String]) -> Output {
 
 #[test]
 fn commands_are_accepted() {
-    let (mut tried, mut wrong) = (0, String::new());
+    let mut tried = 0;
+    let mut wrong = String::new();
     for (page, text) in pages() {
         // This page is generated from the parser, and its usage lines are not commands.
         if page == "docs/reference/cli.md" {
@@ -215,7 +218,8 @@ fn configurations_load() {
     ] {
         std::fs::write(directory.join(name), text).unwrap();
     }
-    let (mut tried, mut wrong) = (0, String::new());
+    let mut tried = 0;
+    let mut wrong = String::new();
     for (page, text) in pages() {
         std::fs::write(directory.join("failover.yaml"), workflow).unwrap();
         // A page can give the workflow files of its configurations, each with its name in the first line.

@@ -53,7 +53,8 @@ fn each_runbook_has_a_meaning_a_check_and_an_action() {
 
 #[test]
 fn the_table_of_contents_lists_every_page() {
-    let (contents, pages) = (read("docs/SUMMARY.md"), pages());
+    let contents = read("docs/SUMMARY.md");
+    let pages = pages();
     let names = pages.keys().filter_map(|name| name.strip_prefix("docs/"));
     let missing = Vec::from_iter(names.filter(|name| !contents.contains(&format!("]({name})"))));
     assert_eq!(missing, ["SUMMARY.md"], "docs/SUMMARY.md must list all other pages");

@@ -35,7 +35,8 @@ fn rest_of_call(text: &str) -> &str {
 
 /// The labels in all calls that set a metric. They are written in the call, or in a variable before it.
 fn labels<'a>(metric: &str, source: &'a str) -> BTreeSet<&'a str> {
-    let (mut labels, mut names_all_labels) = (BTreeSet::new(), Vec::new());
+    let mut labels = BTreeSet::new();
+    let mut names_all_labels = Vec::new();
     for (start, name) in source.match_indices(&format!("\"{metric}\",")) {
         let before = &source[..start];
         if !before.trim_end().ends_with('(')

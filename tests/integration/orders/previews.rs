@@ -41,11 +41,15 @@ fn assert_foreseen(sites: &mut Sites, owner: &str, what: &Value) -> Preview {
 
 #[test]
 fn random_orders_do_what_their_previews_say() {
-    let (mut changes, mut guarded, mut refused) = (0, 0, 0);
+    let mut changes = 0;
+    let mut guarded = 0;
+    let mut refused = 0;
     for seed in 0..8 {
-        let (mut rng, mut sites) = (fastrand::Rng::with_seed(seed), Sites::single("", 0));
+        let mut rng = fastrand::Rng::with_seed(seed);
+        let mut sites = Sites::single("", 0);
         for _ in 0..60 {
-            let (region, service) = (["eu", "us"][rng.usize(..2)], ["www", "shop"][rng.usize(..2)]);
+            let region = ["eu", "us"][rng.usize(..2)];
+            let service = ["www", "shop"][rng.usize(..2)];
             let what = match rng.usize(..10) {
                 kind @ 0..3 => sites.overriding(["drain", "force", "hold"][kind], region, 1),
                 3..6 => release(region),

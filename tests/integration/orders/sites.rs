@@ -311,7 +311,8 @@ impl Sites {
     }
 
     fn conclude(&mut self, site: usize) {
-        let (daemon, now) = (&mut self.daemons[site], self.now);
+        let daemon = &mut self.daemons[site];
+        let now = self.now;
         for call in daemon.conclude(now).calls {
             if let Some((_, outcome)) = self.world.call(&call) {
                 daemon.outcome(&call, outcome);
@@ -343,8 +344,12 @@ impl Sites {
             return;
         }
         for (key, text) in &mut work.own {
-            self.handed.extend(text.clone().filter(|_| key.starts_with("orders/")));
-            if let Some(text) = text.as_mut().filter(|_| self.reports_are_old) {
+            if key.starts_with("orders/") {
+                self.handed.extend(text.clone());
+            }
+            if self.reports_are_old
+                && let Some(text) = text.as_mut()
+            {
                 *text = aged(text);
             }
         }

@@ -75,9 +75,9 @@ fn an_ended_dial_is_kept_while_a_site_is_away() {
     (0..2).for_each(|site| sites.replace_services(site, &[]));
     for is_away in [true, false] {
         if is_away {
-            sites.cut_off(1)
+            sites.cut_off(1);
         } else {
-            sites.reconnect()
+            sites.reconnect();
         }
         for _ in 0..3 {
             sites.skip(20 * DAY);

@@ -68,7 +68,10 @@ impl Keys {
         if offer.is_none() {
             daemon.serves_keys([(zone.clone(), digest)].into());
         }
-        if let Some(ring) = self.ring.as_mut().filter(|_| daemon.decides() && daemon.storage().has_joined()) {
+        if let Some(ring) = self.ring.as_mut()
+            && daemon.decides()
+            && daemon.storage().has_joined()
+        {
             if !ring.in_force
                 && offer.is_none()
                 && daemon.storage().sites_without_keys(daemon.setup(), &zone, digest).is_empty()

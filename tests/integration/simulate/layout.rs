@@ -78,9 +78,10 @@ impl Layout {
                 _ => format!("  {site}:\n"),
             })
             .collect();
-        let members = match self.postgres {
-            true => each(&|n, region| format!("        {region}: [\"host=192.0.2.{n} user=pointsman\"]\n")),
-            false => each(&|n, region| format!("        {region}: [\"http://192.0.2.{n}:2379\"]\n")),
+        let members = if self.postgres {
+            each(&|n, region| format!("        {region}: [\"host=192.0.2.{n} user=pointsman\"]\n"))
+        } else {
+            each(&|n, region| format!("        {region}: [\"http://192.0.2.{n}:2379\"]\n"))
         };
         let kind = if self.postgres { "postgres" } else { "etcd" };
         let regions = each(&|n, region| {
@@ -94,9 +95,10 @@ impl Layout {
         let triggers = each(&|_, region| {
             format!("      - {{region: {region}, turns: [no_quorum, unreachable], for: 5s, cooldown: 20s}}\n")
         });
-        let store = match self.shares {
-            true => "{etcd: {endpoints: [\"http://127.0.0.1:2379\"], lease: 5s}}",
-            false => "{embedded: {path: state}}",
+        let store = if self.shares {
+            "{etcd: {endpoints: [\"http://127.0.0.1:2379\"], lease: 5s}}"
+        } else {
+            "{embedded: {path: state}}"
         };
         format!(
             "version: 1\nmode: act\nsites:\n{sites}listen: {{dns: [\"127.0.0.1:0\"], control: control.sock}}\n\
@@ -121,9 +123,10 @@ impl Layout {
     fn workflows(&self) -> [String; 2] {
         // Only the journal prevents this request from being sent twice.
         let once = "{agent: http, needs: [], timeout: 20s, spec: {url: \"http://192.0.2.9/once\", observe: {url: \"http://192.0.2.9/was-it\"}}}";
-        let first = match self.postgres {
-            true => "{agent: database, needs: [], timeout: 20s, spec: {cluster: base, role: writer}}",
-            false => once,
+        let first = if self.postgres {
+            "{agent: database, needs: [], timeout: 20s, spec: {cluster: base, role: writer}}"
+        } else {
+            once
         };
         let file = |name: &str, first: &str, service: &str| {
             format!(

@@ -94,7 +94,11 @@ fn fails(seed: u64) -> Result<Report, String> {
 #[test]
 fn whatever_happens_the_rules_hold() {
     let count = FOUND.len() + FOUND_BY_COINCIDENCE.len() + seeds(SEEDS).count();
-    let (mut started, mut confirmed, mut restored, mut stalled, mut failed) = (0, 0, 0, 0, Vec::new());
+    let mut started = 0;
+    let mut confirmed = 0;
+    let mut restored = 0;
+    let mut stalled = 0;
+    let mut failed = Vec::new();
     for seed in FOUND.iter().chain(FOUND_BY_COINCIDENCE).copied().chain(seeds(SEEDS)) {
         match fails(seed) {
             Ok(report) => {

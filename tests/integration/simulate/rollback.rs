@@ -101,7 +101,10 @@ impl Rollback {
         }
         // A site that has never shared a store seeds an empty one.
         let is_seed = self.source.is_none();
-        if let Some(site) = has_newer(self.source).filter(|_| !self.is_chosen && !is_seed) {
+        if let Some(site) = has_newer(self.source)
+            && !self.is_chosen
+            && !is_seed
+        {
             let description =
                 format!("{:?} is written back, although {} has {:?}", self.source, site.name, on_disk(site));
             return Err(Broken { rule: RULE, description });

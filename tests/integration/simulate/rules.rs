@@ -35,7 +35,8 @@ pub fn shows_isolation(config: &Config, group: &Group, round: &Round) -> bool {
 
 /// Finds a service that has no answer although its policy requires one, or an answer that the site cannot know.
 pub fn answers(daemon: &Daemon, may_doubt_dials: bool) -> Option<String> {
-    let (config, traffic) = (&daemon.setup().config, daemon.traffic());
+    let config = &daemon.setup().config;
+    let traffic = daemon.traffic();
     config.services.iter().find_map(|(id, service)| {
         let choice = traffic.choice(id)?;
         let is_undialled = service.switched_by == SwitchedBy::Workflow && traffic.dial(id).is_none();
@@ -128,13 +129,12 @@ impl Rules {
     /// A site sends a call. The call's intent must be durable.
     pub fn call(&self, site: &str, call: &Call) -> Result<(), Broken> {
         let announced = self.intents.get(&call.token.index);
-        match announced.is_some_and(|epoch| epoch.is_none_or(|epoch| epoch == call.token.epoch)) {
-            true => Ok(()),
-            false => {
-                let description =
-                    format!("{site} calls {}/{} with token {}", call.execution, call.stage, call.token);
-                Err(Broken { rule: "no call without its record", description })
-            }
+        if announced.is_some_and(|epoch| epoch.is_none_or(|epoch| epoch == call.token.epoch)) {
+            Ok(())
+        } else {
+            let description =
+                format!("{site} calls {}/{} with token {}", call.execution, call.stage, call.token);
+            Err(Broken { rule: "no call without its record", description })
         }
     }
 
@@ -159,7 +159,9 @@ impl Rules {
         self.head = head;
         let mut records = BTreeMap::new();
         for (key, text) in changes {
-            if let Some(stamp) = text.as_ref().filter(|_| key.starts_with("state/ordered/")) {
+            if let Some(stamp) = text.as_ref()
+                && key.starts_with("state/ordered/")
+            {
                 let stamp: serde_json::Value = serde_json::from_str(stamp).unwrap();
                 self.takes_effect(stamp["owner"].as_str().unwrap())?;
             }
@@ -180,12 +182,13 @@ impl Rules {
     }
 
     fn takes_effect(&mut self, owner: &str) -> Result<(), Broken> {
-        match self.applied.insert(owner.to_owned()) || !owner.starts_with("op") {
-            true => Ok(()),
-            false => Err(Broken {
+        if self.applied.insert(owner.to_owned()) || !owner.starts_with("op") {
+            Ok(())
+        } else {
+            Err(Broken {
                 rule: "an order takes effect once",
                 description: format!("{owner} is applied again"),
-            }),
+            })
         }
     }
 
@@ -219,7 +222,9 @@ impl Rules {
                     let description = format!("{workflow} starts again for turn {generation} of {region}");
                     return Err(Broken { rule: "a workflow runs once for each turn", description });
                 }
-                if let Some((config, decided)) = shared.filter(|_| health.is_bad()) {
+                if let Some((config, decided)) = shared
+                    && health.is_bad()
+                {
                     return self.is_evident(config, &workflow, region, decided);
                 }
             }
@@ -237,15 +242,14 @@ impl Rules {
             seen.is_some_and(|seen| at.since(*seen) <= SIGHT_LASTS)
         });
         let saw: Vec<&String> = saw.collect();
-        match saw.len() >= config.evidence {
-            true => Ok(()),
-            false => {
-                let description = format!(
-                    "{workflow} starts for the loss of {region}, which {saw:?} have seen; {} are needed",
-                    config.evidence
-                );
-                Err(Broken { rule: "what is unknown changes nothing", description })
-            }
+        if saw.len() >= config.evidence {
+            Ok(())
+        } else {
+            let description = format!(
+                "{workflow} starts for the loss of {region}, which {saw:?} have seen; {} are needed",
+                config.evidence
+            );
+            Err(Broken { rule: "what is unknown changes nothing", description })
         }
     }
 }

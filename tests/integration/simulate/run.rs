@@ -126,7 +126,8 @@ pub fn run(seed: u64, layout: &Layout, troubles: &[Timed], traces: bool) -> Repo
     run.go();
     run.report.started = run.rules.started;
     run.report.confirmed = run.orders.confirmed();
-    (run.report.restored, run.report.stalled) = (run.rollback.restored, run.stalls.shown);
+    run.report.restored = run.rollback.restored;
+    run.report.stalled = run.stalls.shown;
     run.report
 }
 
@@ -305,14 +306,17 @@ impl Run<'_> {
 
     /// Applies the active faults to the simulated world.
     fn show(&mut self) {
-        (self.refuses, self.store.is_full) = (false, false);
+        self.refuses = false;
+        self.store.is_full = false;
         self.targets.dead.clear();
         self.targets.checks.clear();
         self.targets.members.clear();
         let mut paused = BTreeSet::new();
         for (nth, site) in self.sites.iter_mut().enumerate() {
             site.cut.clear();
-            (site.links, site.clock, site.disk_full) = ((true, true), 0, false);
+            site.links = (true, true);
+            site.clock = 0;
+            site.disk_full = false;
             site.delay = Duration::from_millis(3 + 7 * nth as u64);
         }
         for nth in &self.active {
@@ -353,7 +357,8 @@ impl Run<'_> {
     }
 
     fn kill(&mut self, site: usize) {
-        let (life, durable) = (self.sites[site].life, self.rng.bool());
+        let life = self.sites[site].life;
+        let durable = self.rng.bool();
         if self.sites[site].daemon.is_none() {
             return;
         }
@@ -398,7 +403,8 @@ impl Run<'_> {
     fn heal(&mut self) {
         self.line(|| "everything works again".to_owned());
         self.active.clear();
-        (self.healed, self.attends) = (true, true);
+        self.healed = true;
+        self.attends = true;
         for stage in ["first", "dial"] {
             self.targets.world.agent(stage, &["applied".to_owned()]);
         }
@@ -419,7 +425,10 @@ impl Run<'_> {
         self.plan(self.now + Duration::from_secs(if self.healed { 3 } else { 10 }), Due::Attends);
         let there: Vec<usize> =
             (0..self.sites.len()).filter(|site| self.sites[*site].daemon.is_some()).collect();
-        let Some(site) = self.rng.choice(&there).copied().filter(|_| self.attends) else { return };
+        let Some(site) = self.rng.choice(&there).copied() else { return };
+        if !self.attends {
+            return;
+        }
         let may_land = |key: &str| {
             let mut calls = self.queue.values().filter_map(|due| match due {
                 Due::Lands(_, _, call) if call.act == Act::Apply => Some(call),
@@ -461,7 +470,8 @@ impl Run<'_> {
                 return self.breaks("one site leads in the end", format!("{leading} do"));
             }
             if let Some(other) = differ {
-                let (one, two) = (&sites[0], &sites[other]);
+                let one = &sites[0];
+                let two = &sites[other];
                 let only = |one: &BTreeMap<String, String>, two: &BTreeMap<String, String>| -> Vec<String> {
                     let only = one.iter().filter(|(key, state)| two.get(*key) != Some(state));
                     only.map(|(key, state)| format!("{key}: {state}")).collect()
@@ -486,15 +496,19 @@ impl Run<'_> {
             if let Some(why) = self.sites.iter().find_map(withheld) {
                 return self.breaks("the site that leads hands out the zone", why);
             }
-            if let Some((execution, _)) = runs.filter(|_| quiet >= ENDED && !self.clocks_lied()) {
+            if let Some((execution, _)) = runs
+                && quiet >= ENDED
+                && !self.clocks_lied()
+            {
                 return self.breaks("every workflow ends", format!("{execution} is still open"));
             }
         } else if unlike {
             return self.plan(self.now + Duration::from_secs(2), Due::Compares);
         }
-        match runs.is_some() {
-            true => self.plan(self.now + Duration::from_secs(5), Due::Compares),
-            false => self.over = true,
+        if runs.is_some() {
+            self.plan(self.now + Duration::from_secs(5), Due::Compares);
+        } else {
+            self.over = true;
         }
     }
 
@@ -524,7 +538,8 @@ impl Run<'_> {
     /// Delivers a site's outputs.
     fn collect(&mut self, site: usize) {
         let out = std::mem::take(&mut self.sites[site].out);
-        let (life, name) = (self.sites[site].life, self.sites[site].name.clone());
+        let life = self.sites[site].life;
+        let name = self.sites[site].name.clone();
         if let Some(daemon) = &self.sites[site].daemon {
             self.rules.look(&name, daemon, self.now);
         }
@@ -613,9 +628,10 @@ impl Run<'_> {
         if self.traces && !matches!(ask, Ask::Keep { .. }) {
             self.line(|| format!("store hears s{}: {ask:?}", site + 1).chars().take(400).collect());
         }
-        let answer = match self.refuses {
-            true => Err("etcdserver: no leader".to_owned()),
-            false => self.store.take(ask, self.now),
+        let answer = if self.refuses {
+            Err("etcdserver: no leader".to_owned())
+        } else {
+            self.store.take(ask, self.now)
         };
         if let Some((changes, decided)) = self.store.taken.take() {
             let write = self.rollback.written(site, &self.sites, &self.store, &changes);
@@ -644,10 +660,14 @@ impl Run<'_> {
         for site in 0..self.sites.len() {
             let there = &self.sites[site];
             let watches = there.session.as_ref().and_then(|session| session.watches_from());
-            let Some((connection, seen)) = watches.filter(|_| there.links.1 && !self.refuses) else {
+            let Some((connection, seen)) = watches else {
                 continue;
             };
-            let (life, (over, sent, arrives)) = (there.life, self.sent[site]);
+            if !there.links.1 || self.refuses {
+                continue;
+            }
+            let life = there.life;
+            let (over, sent, arrives) = self.sent[site];
             let from = if over == (life, connection) { seen.max(sent) } else { seen };
             if from >= self.store.revision {
                 continue;

@@ -39,7 +39,8 @@ pub fn explain(case: &Case, broken: &Broken) -> String {
     let troubles: String = left.iter().map(|timed| format!("  {timed}\n")).collect();
     let skipped = report.trace.len().saturating_sub(LINES_MAX);
     let trace: String = report.trace[skipped..].iter().map(|line| format!("{line}\n")).collect();
-    let (sites, regions) = (case.layout.sites.len(), case.layout.regions.join(", "));
+    let sites = case.layout.sites.len();
+    let regions = case.layout.regions.join(", ");
     format!(
         "── seed {}: {}: {}\n{sites} sites, regions {regions}; these troubles are enough:\n{troubles}{skipped} lines before\n{trace}",
         case.seed, broken.rule, broken.description

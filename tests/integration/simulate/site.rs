@@ -173,8 +173,12 @@ impl Site {
     /// Kills the process. `durable`: whether the write in progress reaches the disk.
     pub fn kill(&mut self, durable: bool) {
         self.life += 1;
-        (self.daemon, self.session) = (None, None);
-        if let Some(write) = self.writing.take().filter(|_| durable && !self.disk_full) {
+        self.daemon = None;
+        self.session = None;
+        if let Some(write) = self.writing.take()
+            && durable
+            && !self.disk_full
+        {
             self.store(write);
         }
         self.wake = None;

@@ -44,12 +44,16 @@ impl Stalls {
     }
 
     pub fn look(&mut self, nth: usize, site: &Site, mono: Mono) -> Result<(), Broken> {
-        let Some(daemon) = site.daemon.as_ref().filter(|_| site.paused.is_none()) else { return Ok(()) };
-        let (config, now) = (&daemon.setup().config, site.now(mono));
+        let Some(daemon) = site.daemon.as_ref() else { return Ok(()) };
+        if site.paused.is_some() {
+            return Ok(());
+        }
+        let config = &daemon.setup().config;
+        let now = site.now(mono);
         let ledger = config.services.id("ledger").expect("every variant has it");
         for (region, _) in config.regions.iter() {
-            let (name, key) =
-                (&**config.regions.name(region), (nth, config.regions.name(region).to_string()));
+            let name = &**config.regions.name(region);
+            let key = (nth, config.regions.name(region).to_string());
             let trigger = config.workflows[0].when.iter().find(|trigger| trigger.region == region);
             let is_lost =
                 daemon.senses().regions[region].known_health().is_some_and(|health| health.is_bad());
@@ -67,10 +71,14 @@ impl Stalls {
                     !view.state.is_over() || (has_succeeded && view.deactivate == name)
                 })
             };
-            let Some(trigger) = trigger.filter(|_| is_lost && is_used && !is_handled()) else {
+            let Some(trigger) = trigger else {
                 self.since.remove(&key);
                 continue;
             };
+            if !is_lost || !is_used || is_handled() {
+                self.since.remove(&key);
+                continue;
+            }
             let (since, was_shown) = self.since.entry(key).or_insert((mono, false));
             let first = *self.lost.entry(name.to_owned()).or_insert(mono);
             let Some(late) = mono.since(*since).checked_sub(trigger.hold + SHOWN_WITHIN) else { continue };

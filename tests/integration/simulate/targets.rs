@@ -134,12 +134,13 @@ impl Targets {
         let memory = |region: &String| NodeMemory {
             cluster: "base".to_owned(),
             region: region.clone(),
-            says: match self.reaches(region, cut) {
-                true => Ok(self.servers[region].memory.clone()),
-                false => Err("no answer".to_owned()),
+            says: if self.reaches(region, cut) {
+                Ok(self.servers[region].memory.clone())
+            } else {
+                Err("no answer".to_owned())
             },
         };
-        self.regions.iter().filter(|_| self.postgres).map(memory).collect()
+        if self.postgres { self.regions.iter().map(memory).collect() } else { Default::default() }
     }
 
     /// A call reaches its target. Returns how it ends; `None` if it never does.
@@ -157,7 +158,8 @@ impl Targets {
         cut: &BTreeSet<String>,
         now: Timestamp,
     ) -> Option<Outcome> {
-        let (key, here) = (call.idempotency_key(), op.region.as_str());
+        let key = call.idempotency_key();
+        let here = op.region.as_str();
         if !self.reaches(here, cut) {
             return Some(Outcome::Unreachable { reason: format!("{here}: no answer"), shut: None });
         }
@@ -226,7 +228,8 @@ impl Targets {
         if self.servers.values().filter(|server| server.role == Role::Writer).count() > 1 {
             self.wrong = Some(format!("two writers after {key}: {:?}", self.servers));
         }
-        let owed = lost.filter(|_| matches!(outcome, Outcome::Applied { .. })).map(|region| {
+        let lost = if matches!(outcome, Outcome::Applied { .. }) { lost } else { None };
+        let owed = lost.map(|region| {
             let op = DatabaseOp { role: DatabaseRole::Reader, region: region.clone(), ..op.clone() };
             Box::new(Owed { what: format!("fence the writer in {region}"), region, op: Op::Database(op) })
         });

@@ -112,7 +112,8 @@ pub fn troubles(rng: &mut Rng, layout: &Layout) -> Vec<Timed> {
         .collect();
     for _ in 0..rng.usize(..5) {
         let at = CALM + (TROUBLED - CALM).mul_f64(rng.f64());
-        let (lasts, trouble) = (Duration::from_millis(rng.u64(50..60_000)), of_shared_state(rng, layout));
+        let lasts = Duration::from_millis(rng.u64(50..60_000));
+        let trouble = of_shared_state(rng, layout);
         all.push(Timed { at, lasts, trouble });
     }
     all.sort_by_key(|timed| timed.at);
@@ -123,7 +124,9 @@ pub fn troubles(rng: &mut Rng, layout: &Layout) -> Vec<Timed> {
 /// leader that ends.
 pub fn coincidences(rng: &mut Rng, layout: &Layout) -> Vec<Timed> {
     let mut all = Vec::new();
-    for _ in (0..rng.usize(1..5)).filter(|_| layout.shares) {
+    let rounds = rng.usize(1..5);
+    let rounds = if layout.shares { rounds } else { 0 };
+    for _ in 0..rounds {
         let begins = CALM + (TROUBLED - CALM * 3).mul_f64(rng.f64());
         let [site, other] = [(); 2].map(|()| rng.usize(..layout.sites.len()));
         let cut = Trouble::Store { site, requests: rng.bool(), answers: true };

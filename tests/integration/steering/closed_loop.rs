@@ -109,7 +109,8 @@ struct Clients([[[f64; 3]; 3]; 3]);
 impl Clients {
     /// Lets one tick pass, and returns the loads.
     fn follow(&mut self, caches: &[Cache], demand: [f64; 3], is_a_dead: bool) -> [f64; 3] {
-        let (mut wanted, mut loads) = ([[0.0; 3]; 3], [0.0; 3]);
+        let mut wanted = [[0.0; 3]; 3];
+        let mut loads = [0.0; 3];
         caches.iter().for_each(|cache| wanted[cache.home][cache.answer] += cache.size);
         for (homes, (fraction, time)) in self.0.iter_mut().zip(SPEEDS) {
             for (home, there) in homes.iter_mut().enumerate() {
@@ -140,7 +141,8 @@ fn run(setup: &Arc<Setup>, scenario: Scenario, seed: u64) -> Figures {
     let mut sites: Vec<Asked> = (0..scenario.sites).map(asked).collect();
     let mut clients = Clients([[[1.0, 0.0, 0.0], [0.0, 1.0, 0.0], [0.0, 0.0, 1.0]]; 3]);
     let mut history = vec![scenario.demand[0]; scenario.lag + 6];
-    let (skipped, mut forecast) = (history.len() + START, 0.0);
+    let skipped = history.len() + START;
+    let mut forecast = 0.0;
     for tick in 0..START + LASTS {
         let is_a_dead = scenario.loses_a && tick >= START;
         let measured = &history[history.len() - scenario.lag - 6..][..6];

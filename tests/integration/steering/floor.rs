@@ -75,13 +75,14 @@ fn the_floor_holds_whenever_it_can_and_admits_no_excluded_region() {
     let setup =
         setup("ABCDEF", ALL, &format!("{FLOOR}, all_down: nodata, failback: {{auto: {{after: 20s}}}}"));
     for seed in 0..times(100) {
-        let (mut rng, mut site) = (fastrand::Rng::with_seed(seed.into()), Site::new(&setup));
+        let mut rng = fastrand::Rng::with_seed(seed.into());
+        let mut site = Site::new(&setup);
         let mut orders: BTreeMap<char, OverrideKind> = BTreeMap::new();
         for _ in 0..30 {
             let region = rng.char('a'..='f');
             match rng.u8(..10) {
                 0 if orders.remove(&region).is_some() => {
-                    site.order(OrderKind::Release { region: region.to_string() }).unwrap()
+                    site.order(OrderKind::Release { region: region.to_string() }).unwrap();
                 }
                 0 => {
                     let kind = if rng.bool() { OverrideKind::Drain } else { OverrideKind::Hold };
@@ -92,8 +93,8 @@ fn the_floor_holds_whenever_it_can_and_admits_no_excluded_region() {
                 _ => drop(site.states.insert(region, STATES[rng.usize(..STATES.len())])),
             }
             site.run(10);
-            let (answered, state) =
-                (site.answered(), |region: &char| *site.states.get(region).unwrap_or(&State::Healthy));
+            let answered = site.answered();
+            let state = |region: &char| *site.states.get(region).unwrap_or(&State::Healthy);
             let context = format!("seed {seed}: {answered} of {:?}, {orders:?}", site.states);
             let is_eligible = |region: &char| state(region) == State::Errors && !orders.contains_key(region);
             let may_serve = |region: &char| {

@@ -98,10 +98,14 @@ fn a_drain_that_would_overload_a_region_needs_its_flag() {
 #[test]
 fn a_drill_is_guarded_and_a_real_move_is_not() {
     let mut site = loaded("{failover: [a, b]}", "failback: manual", &[80.0, 70.0]);
-    let (workflow, activate, deactivate) = ("move".to_owned(), Some("b".to_owned()), "a".to_owned());
+    let workflow = "move".to_owned();
+    let activate = Some("b".to_owned());
+    let deactivate = "a".to_owned();
     let expires = site.now.after(Duration::from_secs(600)).wall;
     let drill = |percent, whole| {
-        let (workflow, activate, deactivate) = (workflow.clone(), activate.clone(), deactivate.clone());
+        let workflow = workflow.clone();
+        let activate = activate.clone();
+        let deactivate = deactivate.clone();
         OrderKind::Drill {
             workflow,
             activate,
@@ -125,7 +129,9 @@ fn a_drill_is_guarded_and_a_real_move_is_not() {
 
 /// The percentage and the need of the `capacity` stage of a move from a to b.
 fn requested(mut site: Site) -> (u32, Option<(f64, f64)>) {
-    let (workflow, activate, deactivate) = ("move".to_owned(), Some("b".to_owned()), "a".to_owned());
+    let workflow = "move".to_owned();
+    let activate = Some("b".to_owned());
+    let deactivate = "a".to_owned();
     site.order(OrderKind::Run {
         workflow,
         activate,

@@ -31,7 +31,8 @@ fn clients_return_gradually_and_none_goes_back() {
     ];
     for policy in policies {
         let healthy = Site::new(&setup("abc", policy, RAMP));
-        let (whole, mut site) = (healthy.percent(10, 'a'), returning(policy));
+        let whole = healthy.percent(10, 'a');
+        let mut site = returning(policy);
         let mut before = site.answers(10);
         for minute in 0..10 {
             let steps = (f64::from(minute) * 1.9).floor() + 1.0;

@@ -31,7 +31,8 @@ pub fn try_setup(regions: &str, policy: &str, keys: &str) -> Result<Arc<Setup>, 
     static COUNT: AtomicUsize = AtomicUsize::new(0);
     let number = COUNT.fetch_add(1, Ordering::Relaxed);
     let directory = std::env::temp_dir().join(format!("pointsman-steering-{}-{number}", std::process::id()));
-    let (mut specs, mut answers) = (String::new(), Vec::new());
+    let mut specs = String::new();
+    let mut answers = Vec::new();
     let words: Vec<&str> = policy.split(|it: char| !it.is_alphanumeric() && it != '-').collect();
     for (host, name) in (1..).zip(regions.chars()) {
         let at = format!("127.0.0.{host}:9");
@@ -190,7 +191,8 @@ impl Site {
     }
 
     pub fn overriding(&self, region: char, kind: OverrideKind) -> OrderKind {
-        let (region, expires) = (region.to_string(), self.now.after(Duration::from_secs(3 * 3600)).wall);
+        let region = region.to_string();
+        let expires = self.now.after(Duration::from_secs(3 * 3600)).wall;
         OrderKind::Override { region, kind, expires, even_if_empty: true, even_if_overloaded: false }
     }
 

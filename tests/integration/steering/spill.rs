@@ -112,7 +112,8 @@ fn dials_and_forced_regions_take_precedence() {
 
     let mut site = loaded(LIST, &[200.0, 0.0, 0.0]);
     let mut dial_for = |seconds| {
-        let (service, shares) = ("s".to_owned(), [("a".to_owned(), 100)].into());
+        let service = "s".to_owned();
+        let shares = [("a".to_owned(), 100)].into();
         site.order(OrderKind::Dial { service, shares, expires: None, even_if: EvenIf::default() }).unwrap();
         assert_eq!(site.answered(), "a");
         site.run(seconds);
@@ -130,7 +131,8 @@ fn stale_load_freezes_a_region_and_keeps_further_spill_from_it() {
     site.report(&[80.0, 0.0, 0.0]);
     site.loads.remove(&'b');
     site.run(180);
-    let (frozen, at_b) = (site.answers(10), site.percent(10, 'b'));
+    let frozen = site.answers(10);
+    let at_b = site.percent(10, 'b');
     assert_near(at_b, 30.0);
     site.loads.insert('a', 200.0);
     site.run(60);

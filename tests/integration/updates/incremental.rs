@@ -92,7 +92,8 @@ fn reply(table: &Table, name: &Name, rtype: RecordType) -> String {
     let query =
         ask_by_edns(1, name, rtype, Some(&AskEdns { payload: 1232, dnssec_ok: true, options: Vec::new() }));
     let asker = Asker { client: [192, 0, 2, 1].into(), transport: Transport::Tcp };
-    let (mut out, mut worker) = (vec![0; 8000], WorkerState::new(fastrand::Rng::with_seed(1), 1));
+    let mut out = vec![0; 8000];
+    let mut worker = WorkerState::new(fastrand::Rng::with_seed(1), 1);
     let len = answer(&query, &mut out, table, &asker, &mut worker).unwrap();
     Message::read(&out[..len]).unwrap().to_string()
 }
@@ -109,7 +110,8 @@ fn in_view(image: &Image, name: &Name) -> String {
 }
 
 fn records(image: &Image) -> BTreeSet<Vec<u8>> {
-    let (mut walk, mut records) = (image.contents(0), Vec::new());
+    let mut walk = image.contents(0);
+    let mut records = Vec::new();
     while let Some(node) = walk.next(image) {
         node.push_records(&mut records);
     }
@@ -118,22 +120,25 @@ fn records(image: &Image) -> BTreeSet<Vec<u8>> {
 
 #[test]
 fn an_incrementally_updated_table_answers_like_a_fresh_one() {
-    let (config, apex) = (config(CONFIG), Name::parse("x.test").unwrap());
+    let config = config(CONFIG);
+    let apex = Name::parse("x.test").unwrap();
     let keys = keys(&apex);
     for seed in seeds(12) {
         let mut rng = fastrand::Rng::with_seed(seed);
         let (file, _) = Image::build(&files(&apex), &config).unwrap();
-        let (mut image, mut signed, mut updates) =
-            (Arc::clone(&file), sign(&file, &config, &keys), Updates::default());
+        let mut image = Arc::clone(&file);
+        let mut signed = sign(&file, &config, &keys);
+        let mut updates = Updates::default();
         for step in 0..25 {
             let mut zone = updates.get(apex.as_wire()).cloned().unwrap_or_default();
             for _ in 0..rng.usize(1..6) {
                 let stored =
                     rng.choice(Vec::from_iter(zone.iter().map(|(name, it)| (name.to_vec(), it.set.rtype))));
-                match stored.filter(|_| rng.u8(..3) == 0) {
-                    Some((name, rtype)) => zone.set(&name, rtype, None),
-                    None => {
-                        let (name, rtype) = (name(&mut rng), TYPES[rng.usize(..TYPES.len() - 1)]);
+                match stored {
+                    Some((name, rtype)) if rng.u8(..3) == 0 => zone.set(&name, rtype, None),
+                    _ => {
+                        let name = name(&mut rng);
+                        let rtype = TYPES[rng.usize(..TYPES.len() - 1)];
                         let updated = UpdatedSet {
                             set: set(&mut rng, rtype),
                             by: "k.".into(),
@@ -141,7 +146,7 @@ fn an_incrementally_updated_table_answers_like_a_fresh_one() {
                         };
                         let is_structural =
                             name == apex && matches!(rtype, RecordType::NS | RecordType::DNAME);
-                        zone.set(name.as_wire(), rtype, Some(updated).filter(|_| !is_structural));
+                        zone.set(name.as_wire(), rtype, (!is_structural).then_some(updated));
                     }
                 }
             }
@@ -161,7 +166,8 @@ fn an_incrementally_updated_table_answers_like_a_fresh_one() {
                 table(&fresh, sign(&fresh, &config, &keys), &config),
             ];
             for _ in 0..60 {
-                let (name, rtype) = (name(&mut rng), TYPES[rng.usize(..TYPES.len())]);
+                let name = name(&mut rng);
+                let rtype = TYPES[rng.usize(..TYPES.len())];
                 let [amended, built] = tables.each_ref().map(|table| reply(table, &name, rtype));
                 assert_eq!(amended, built, "seed {seed}, step {step}\n{text}");
                 assert_eq!(
@@ -171,7 +177,8 @@ fn an_incrementally_updated_table_answers_like_a_fresh_one() {
                 );
             }
 
-            let (old, new) = (records(&before), records(&image));
+            let old = records(&before);
+            let new = records(&image);
             assert_eq!(new, records(&file.with_updates(&updates)), "seed {seed}: the way there matters");
             let (deleted, added) = match image.changed_since(0, &before, 0) {
                 ZoneDifference::Records { deleted, added } => (deleted, added),

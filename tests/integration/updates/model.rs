@@ -51,7 +51,10 @@ impl Model {
             let applied = updated.iter().enumerate().filter(|(nth, _)| dropped >> nth & 1 == 0);
             sets.extend(applied.map(|(_, (key, data))| (**key, (*data).clone())));
             let sets = sets.iter().filter_map(|((owner, rtype), data)| {
-                Some((*rtype, data.as_ref().filter(|_| *owner == name)?))
+                if *owner != name {
+                    return None;
+                }
+                Some((*rtype, data.as_ref()?))
             });
             let sets: Vec<_> = sets.collect();
             let lines =
@@ -123,7 +126,10 @@ impl Site {
             self.table = self.daemon.conclude(self.now).publish.or(self.table.take());
             let mut aftermath = self.daemon.aftermath(self.now);
             replied = aftermath.replies.pop().map(|(_, reply)| reply).or(replied);
-            let Some(write) = aftermath.write.filter(|_| stores) else { return replied };
+            let Some(write) = aftermath.write else { return replied };
+            if !stores {
+                return replied;
+            }
             for (key, value) in write.state {
                 self.store.remove(&key);
                 self.store.extend(value.map(|value| (key, value)));
@@ -145,7 +151,8 @@ impl Site {
     /// The serial and the records, after checking that answers, transfers and exports agree on the serial.
     fn version(&self) -> (Serial, BTreeSet<String>) {
         let table = self.table.as_ref().unwrap();
-        let (state, text) = (table.zones().get(0).unwrap(), zone_text(table, "x.test").unwrap());
+        let state = table.zones().get(0).unwrap();
+        let text = zone_text(table, "x.test").unwrap();
         let mut lines = text.lines().filter(|line| !line.starts_with(';'));
         let exported = Serial(lines.next().unwrap().split(' ').nth(5).unwrap().parse().unwrap());
         let answered =
@@ -166,14 +173,18 @@ fn data(rng: &mut fastrand::Rng, rtype: &str) -> Option<String> {
 
 /// Replaces all sets of a name by one or none.
 fn update(site: &mut Site, model: &mut Model, rng: &mut fastrand::Rng, stores: bool) {
-    let (name, rtype) = (NAMES[rng.usize(..4)], TYPES[rng.usize(..3)]);
-    let (data, mut update) = (data(rng, rtype), Update::of("x.test").without(name, "ANY"));
-    let (served, before) = (site.version().1, model.updated.clone());
+    let name = NAMES[rng.usize(..4)];
+    let rtype = TYPES[rng.usize(..3)];
+    let data = data(rng, rtype);
+    let mut update = Update::of("x.test").without(name, "ANY");
+    let served = site.version().1;
+    let before = model.updated.clone();
     let mut next = model.clone();
     for other in TYPES {
-        let (key, prefix) = ((name, other), format!("{name}.x.test. 60 {other} "));
+        let key = (name, other);
+        let prefix = format!("{name}.x.test. 60 {other} ");
         let now = served.iter().find_map(|line| line.strip_prefix(&prefix));
-        let wanted = data.clone().filter(|_| other == rtype);
+        let wanted = if other == rtype { data.clone() } else { None };
         let is_withheld =
             model.updated.get(&key).is_some_and(|stored| stored.is_some() && stored.as_deref() != now);
         if wanted.as_deref() != now || is_withheld {
@@ -204,7 +215,8 @@ fn downgrade(store: &mut BTreeMap<String, Value>, model: &Model) {
     let Some(serial) = store.get("update/x.test.").map(|head| head["serial"].clone()) else { return };
     store.retain(|key, _| !key.starts_with("records/"));
     let sets = model.updated.iter().map(|((name, rtype), data)| {
-        let (name, records) = (format!("{name}.x.test."), Vec::from_iter(data));
+        let name = format!("{name}.x.test.");
+        let records = Vec::from_iter(data);
         json!({"name": name, "type": rtype, "ttl": 60, "records": records, "by": "k.", "at": "1970-01-01T00:00:00Z"})
     });
     store.insert("update/x.test.".to_owned(), json!({"serial": serial, "sets": Vec::from_iter(sets)}));
@@ -218,10 +230,12 @@ fn the_served_zone_and_its_serial_follow_the_model() {
         let now = Now { mono: Mono(Duration::from_secs(100)), wall: Timestamp::UNIX_EPOCH };
         let mut site = Site::start(&model, BTreeMap::new(), 1, now);
         for step in 0..60 {
-            let ((old_serial, old_records), was_counted) =
-                (site.version(), model.counts || model.has_accepted);
-            let (kind, mut edited) = (rng.u8(..12), model.clone());
-            let (name, rtype) = (NAMES[rng.usize(..4)], TYPES[rng.usize(..3)]);
+            let (old_serial, old_records) = site.version();
+            let was_counted = model.counts || model.has_accepted;
+            let kind = rng.u8(..12);
+            let mut edited = model.clone();
+            let name = NAMES[rng.usize(..4)];
+            let rtype = TYPES[rng.usize(..3)];
             edited.file.remove(&(name, rtype));
             edited.file.extend(data(&mut rng, rtype).map(|data| ((name, rtype), Some(data))));
             edited.file_serial = [model.file_serial, model.file_serial + 1, rng.u32(..300)][rng.usize(..3)];
@@ -258,13 +272,16 @@ fn the_served_zone_and_its_serial_follow_the_model() {
                     if kind == 11 {
                         downgrade(&mut site.store, &model);
                     }
-                    model = edited
-                        .filter(|_| rng.bool())
-                        .map_or(model.clone(), |edited| Model { updated: model.updated, ..edited });
+                    if let Some(edited) = edited
+                        && rng.bool()
+                    {
+                        model = Model { updated: model.updated, ..edited };
+                    }
                     site = Site::start(&model, site.store, site.epoch + 1, site.now);
                 }
             }
-            let ((serial, records), at) = (site.version(), format!("seed {seed}, step {step} ({kind})"));
+            let (serial, records) = site.version();
+            let at = format!("seed {seed}, step {step} ({kind})");
             for name in NAMES {
                 let here = records
                     .iter()
@@ -284,13 +301,19 @@ fn the_served_zone_and_its_serial_follow_the_model() {
                 model.updated.retain(|key, _| !needless.contains(key));
             }
             assert_eq!(stored, model.updated.len(), "{at}: {model:#?}");
-            match was_counted || model.has_accepted {
-                true if records != old_records => assert!(serial.is_newer_than(old_serial), "{at}: {serial}"),
-                true => assert!(!old_serial.is_newer_than(serial), "{at}: {serial} after {old_serial}"),
-                false => assert_eq!(serial.0, model.file_serial, "{at}"),
+            if was_counted || model.has_accepted {
+                if records != old_records {
+                    assert!(serial.is_newer_than(old_serial), "{at}: {serial}");
+                } else {
+                    assert!(!old_serial.is_newer_than(serial), "{at}: {serial} after {old_serial}");
+                }
+            } else {
+                assert_eq!(serial.0, model.file_serial, "{at}");
             }
             let history = &site.table.as_ref().unwrap().zones().get(0).unwrap().history;
-            if let Some(difference) = history.since(old_serial).filter(|_| serial != old_serial) {
+            if let Some(difference) = history.since(old_serial)
+                && serial != old_serial
+            {
                 let [deleted, added] =
                     [difference.deleted, difference.added].map(|it| BTreeSet::from_iter(lines(&it)));
                 assert_eq!(

@@ -138,7 +138,8 @@ fn silent() -> Result<Option<Fence>, String> {
 
 /// A database's fence that says: `region-a` was made the writer under this token.
 fn fence(epoch: u64, index: u64) -> Result<Option<Fence>, String> {
-    let (by, since) = ("flow-7-k3fq/promote".into(), Timestamp::UNIX_EPOCH);
+    let by = "flow-7-k3fq/promote".into();
+    let since = Timestamp::UNIX_EPOCH;
     Ok(Some(Fence { token: Token { epoch, index }, by, writer: Some("region-a".into()), since }))
 }
 
@@ -170,7 +171,8 @@ fn a_state_older_than_a_database_stays_disarmed_until_it_is_adopted() {
     assert!(site.remembered(&[fence(1, head), silent()]));
     // Nor is a fence set by this very process, if the databases are asked again.
     site.minute(false);
-    let (epoch, head) = (site.epoch, site.head);
+    let epoch = site.epoch;
+    let head = site.head;
     assert!(site.remembered(&[fence(epoch, head), silent()]));
     assert!(site.adopt(&[fence(epoch, head), silent()]).is_err());
     assert!(!site.remembered(&[fence(epoch, head + 1), silent()]), "it has not written that");

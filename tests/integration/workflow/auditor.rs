@@ -74,7 +74,8 @@ impl Auditor {
         let index = stamp.token.index;
         assert_eq!(index, self.next, "S5: indices have no gaps");
         assert!(stamp.token.epoch >= self.epoch, "S5: epochs never fall");
-        (self.next, self.epoch) = (index + 1, stamp.token.epoch);
+        self.next = index + 1;
+        self.epoch = stamp.token.epoch;
         match record {
             Record::Started(started) => {
                 if let Cause::Flip { region, generation, .. } = &started.cause {
@@ -108,13 +109,12 @@ impl Auditor {
                         "S10: {intent:?} before its needs"
                     );
                     let ending = execution.ending || execution.undone.is_some();
-                    match execution.is_main(at) {
-                        true => assert!(!ending, "a new attempt while the execution is ending"),
-                        false => {
-                            let main = &execution.stages[..execution.plan.stages.len()];
-                            assert!(main.iter().all(|stage| stage.open.is_none()), "{intent:?} too early");
-                            assert!(ending || main.iter().all(|stage| stage.settled), "{intent:?} too early");
-                        }
+                    if execution.is_main(at) {
+                        assert!(!ending, "a new attempt while the execution is ending");
+                    } else {
+                        let main = &execution.stages[..execution.plan.stages.len()];
+                        assert!(main.iter().all(|stage| stage.open.is_none()), "{intent:?} too early");
+                        assert!(ending || main.iter().all(|stage| stage.settled), "{intent:?} too early");
                     }
                 }
                 let stage = &mut execution.stages[at];
@@ -195,8 +195,15 @@ impl Auditor {
                             assert!(stage.unknown.is_none() || redo, "skipped while it may happen");
                             stage.settled = true;
                         }
-                        OrderVerb::Applied => (stage.settled, stage.unknown, stage.open) = (true, None, None),
-                        OrderVerb::NotApplied => (stage.unknown, stage.open) = (None, None),
+                        OrderVerb::Applied => {
+                            stage.settled = true;
+                            stage.unknown = None;
+                            stage.open = None;
+                        }
+                        OrderVerb::NotApplied => {
+                            stage.unknown = None;
+                            stage.open = None;
+                        }
                         OrderVerb::Approve => stage.approved = true,
                         OrderVerb::Decline => stage.approved = false,
                         _ => {}

@@ -194,7 +194,7 @@ fn play(run: &mut Run, plans: &[Plan], step: Move) {
             }
         }
         Move::Kill(landing) => {
-            run.crash(usize::from(landing % 4), |call| fate(call.token.index as u8 ^ landing))
+            run.crash(usize::from(landing % 4), |call| fate(call.token.index as u8 ^ landing));
         }
     }
 }

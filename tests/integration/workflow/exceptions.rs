@@ -52,12 +52,11 @@ fn later_stages_run_whatever_the_outcome_of_the_stage() {
         let mut run = begun(&flow(stage));
         let began = run.now.mono;
         while state(&run, "first") != "failed" {
-            match run.calls.iter().any(|call| call.stage == "first") {
-                true => perform(&mut run, "first", fate),
-                false => {
-                    run.sleep_till_woken();
-                    settle(&mut run);
-                }
+            if run.calls.iter().any(|call| call.stage == "first") {
+                perform(&mut run, "first", fate);
+            } else {
+                run.sleep_till_woken();
+                settle(&mut run);
             }
             assert_eq!(run.decisions().len(), 0, "{stage} {fate:?}: nobody is asked");
         }

@@ -25,7 +25,8 @@ fn promote_past_three_servers(run: &mut Run) {
     op.nodes.extend([unreachable[0].clone(), unreachable[2].clone()]);
     let [first, rest @ ..] = unreachable.map(|node| op.fence_of(&node, OwedFence::default()));
     let outputs = BTreeMap::from([(PROMOTION.to_owned(), TOKEN.to_string())]);
-    let (owed, also_owed) = (Some(Box::new(first)), rest.into());
+    let owed = Some(Box::new(first));
+    let also_owed = rest.into();
     run.answer(call, Outcome::Applied { detail: "promoted".to_owned(), outputs, owed, also_owed });
 }
 
@@ -53,7 +54,8 @@ fn a_pending_fence_in_the_new_writers_region_does_not_quarantine_it() {
     let mut run = begun(RIVAL);
     promote_past_three_servers(&mut run);
     settle(&mut run);
-    let (shown, owed) = (view(&run), run.engine.obligations(run.now).next().unwrap());
+    let shown = view(&run);
+    let owed = run.engine.obligations(run.now).next().unwrap();
     assert_eq!((owed.place(), shown.moves[0].unfenced.as_ref()), (&*shown.activate, Some(&shown.deactivate)));
     assert!(run.engine.owes(&shown.deactivate) && !run.engine.owes(&shown.activate));
     assert_eq!(run.engine.owed_fences().len(), 2, "`store adopt` must not drop the third");
@@ -97,12 +99,11 @@ fn a_fence_lifted_by_a_later_attempt_is_dropped_from_the_headline() {
         run.answer(call, outcome);
         settle(&mut run);
         let is_shut = view(&run).headline.contains("region-b");
-        match view(&run).decisions.is_empty() {
-            true => run.sleep_till_woken(),
-            false => {
-                let stage = of(&run, "promote");
-                say(&mut run, stage, OrderVerb::Retry);
-            }
+        if view(&run).decisions.is_empty() {
+            run.sleep_till_woken();
+        } else {
+            let stage = of(&run, "promote");
+            say(&mut run, stage, OrderVerb::Retry);
         }
         settle(&mut run);
         is_shut
@@ -131,7 +132,8 @@ fn a_promotion_that_is_not_verified_opens_its_obligation_once() {
             unfenced: vec![old.target.address.clone()],
             ..Promoted::default()
         };
-        let (since, way_back) = (run.now.wall, String::new());
+        let since = run.now.wall;
+        let way_back = String::new();
         let shut = Shut {
             since,
             region: None,

@@ -164,7 +164,8 @@ impl Drop for Scratch {
 fn killed_at_any_instant_the_execution_finishes_and_nothing_is_done_twice() {
     let mut rng = fastrand::Rng::with_seed(3);
     // `haste` grows while executions end before their first kill, which happens on a fast and idle machine.
-    let (mut kills, mut haste) = (0, 1);
+    let mut kills = 0;
+    let mut haste = 1;
     for round in 0..10 * times(EXECUTIONS) {
         if round >= times(EXECUTIONS) && kills >= EXECUTIONS {
             break;

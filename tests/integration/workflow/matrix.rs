@@ -149,7 +149,8 @@ fn without_kills_the_execution_ends_with_one_exception() {
 #[test]
 fn a_kill_at_any_point_gives_the_same_result() {
     let (_, points) = run(&[]);
-    let (wanted, mut number) = (every(5, "once"), 0);
+    let wanted = every(5, "once");
+    let mut number = 0;
     for after in 0..points {
         for landing in [0, 1, usize::MAX] {
             number += 1;
@@ -166,7 +167,8 @@ fn a_kill_at_any_point_gives_the_same_result() {
 #[test]
 fn a_second_kill_during_recovery_gives_the_same_result() {
     let (_, points) = run(&[]);
-    let (wanted, mut pairs) = (every(108, "again"), 0);
+    let wanted = every(108, "again");
+    let mut pairs = 0;
     for after in 0..points {
         for again in 0..14 {
             for landing in [0, usize::MAX] {
@@ -190,7 +192,8 @@ fn without_an_operator_a_killed_execution_waits_with_a_reason() {
         let mut fuse = Fuse { kills: vec![Kill { after, landing: usize::MAX }], passed: 0 };
         let plan = plan(EVENTFUL);
         let _ = run.start(&plan, flip(4));
-        let (mut idle, mut quiet) = (0, false);
+        let mut idle = 0;
+        let mut quiet = false;
         for _ in 0..1500 {
             if !run.decisions().is_empty() && run.batch.is_none() && run.calls.is_empty() {
                 run.advance();

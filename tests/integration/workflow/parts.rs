@@ -237,7 +237,8 @@ fn killed_at_every_point_everything_is_undone() {
         run.start(&plan, flip(1)).unwrap();
         run.advance();
         run.stored();
-        let (mut steps, mut killed) = (0, false);
+        let mut steps = 0;
+        let mut killed = false;
         while !run.engine.is_empty() {
             if steps == after && !killed {
                 killed = true;

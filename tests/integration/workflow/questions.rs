@@ -143,10 +143,12 @@ fn a_waiting_execution_ends_with_the_outage_that_started_it() {
         run.sleep(10 * SECOND);
         look(&mut run, &well);
         for _ in 0..100 {
-            match run.calls.is_empty() {
-                false => drop(run.perform(0, Fate::Refused(RetryAdvice::Backoff))),
-                true if run.engine.is_empty() => break,
-                true => run.sleep_till_woken(),
+            if !run.calls.is_empty() {
+                run.perform(0, Fate::Refused(RetryAdvice::Backoff));
+            } else if run.engine.is_empty() {
+                break;
+            } else {
+                run.sleep_till_woken();
             }
             settle(&mut run);
         }
@@ -296,9 +298,10 @@ fn an_abandoned_manual_run_yields_to_a_later_outage() {
         settle(&mut run);
         perform(&mut run, "promote", Fate::Asks);
         run.sleep(SECOND);
-        let lost = match started_after {
-            true => lost,
-            false => sight(&run, Health::NoQuorum, [NodeRole::Standby, NodeRole::Silent]),
+        let lost = if started_after {
+            lost
+        } else {
+            sight(&run, Health::NoQuorum, [NodeRole::Standby, NodeRole::Silent])
         };
         let refusal = run.start(&plan(EVENTFUL), flip(1)).unwrap_err();
         assert!(matches!(refusal, Refusal::Busy { .. }));

@@ -108,7 +108,8 @@ fn a_flip_starts_one_execution_even_after_a_restart_or_much_later() {
     settle(&mut run);
     for generation in [4, 3] {
         let refusal = run.start(&plan, flip(generation)).unwrap_err();
-        let (workflow, region) = ("eventful".to_owned(), "region-b".to_owned());
+        let workflow = "eventful".to_owned();
+        let region = "region-b".to_owned();
         assert_eq!(refusal, Refusal::AlreadyRan { workflow, region, generation: 4 });
     }
     let refusal = run.start(&plan, flip(5)).unwrap_err();
@@ -257,18 +258,20 @@ fn an_attempt_that_may_not_be_made_does_not_stay_running() {
         run.advance();
         // The intents are on their way to the store.
         let all = whole(&run);
-        match is_paused {
-            true => drop(run.order(all.clone(), OrderVerb::Pause).unwrap()),
-            false => run.engine.disarm(Some("the state is behind".to_owned())),
+        if is_paused {
+            run.order(all.clone(), OrderVerb::Pause).unwrap();
+        } else {
+            run.engine.disarm(Some("the state is behind".to_owned()));
         }
         run.stored();
         settle(&mut run);
         assert!(!stages(&run).contains(&"promote"));
         assert_eq!(state(&run, "promote"), "backing_off");
 
-        match is_paused {
-            true => drop(run.order(all, OrderVerb::Resume).unwrap()),
-            false => run.engine.disarm(None),
+        if is_paused {
+            run.order(all, OrderVerb::Resume).unwrap();
+        } else {
+            run.engine.disarm(None);
         }
         settle(&mut run);
         assert!(stages(&run).contains(&"promote"));
@@ -579,7 +582,8 @@ fn an_obligation_is_retried_until_met_and_quarantines_its_region() {
     let refusal = run.start(&forth, flip(2)).unwrap_err();
     assert!(matches!(&refusal, Refusal::Owes { region, .. } if region == "region-a"), "{refusal}");
     // The region is down for an hour, restarts included: the intervals between attempts grow up to a minute.
-    let (mut tries, began) = (0, run.now.wall);
+    let mut tries = 0;
+    let began = run.now.wall;
     let mut longest = Duration::ZERO;
     let mut last = run.now.mono;
     while run.now.wall.duration_since(began).as_secs() < 3600 {
@@ -715,7 +719,9 @@ fn thousands_of_executions_are_admitted_within_seconds() {
     for plan in &plans {
         run.start(plan, flip(1)).unwrap();
     }
-    let (mut index, mut calls, mut batches) = (0, 0, 0);
+    let mut index = 0;
+    let mut calls = 0;
+    let mut batches = 0;
     while calls < 10_000 {
         let mut batch = None;
         for step in run.engine.advance(run.now, &run.gate, &mut run.rng) {
@@ -727,7 +733,8 @@ fn thousands_of_executions_are_admitted_within_seconds() {
         }
         if let Some(len) = batch {
             run.engine.stored(index, run.now.mono).unwrap();
-            (index, batches) = (index + len, batches + 1);
+            index += len;
+            batches += 1;
         }
     }
     let took = std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap() - began;

@@ -42,7 +42,7 @@ impl Journal {
                     Thread::Opens => drop(live.insert(index, vec![index])),
                     // A restart reads back only the last record of a finished thread.
                     Thread::Continues(of) => {
-                        live.get_mut(of).into_iter().for_each(|records| records.push(index))
+                        live.get_mut(of).into_iter().for_each(|records| records.push(index));
                     }
                     Thread::Replaces(of) => {
                         let records = live.get_mut(of).expect("the thread is open");
@@ -198,7 +198,8 @@ impl Run {
         for call in std::mem::take(&mut self.calls).into_iter().take(landing) {
             self.world.land(&call, fate(&call));
         }
-        (self.batch, self.past) = (None, Vec::new());
+        self.batch = None;
+        self.past = Vec::new();
         self.epoch += 1;
         self.now = self.now.after(Duration::from_secs(2));
         // The new process has a monotonic clock of its own.
@@ -222,14 +223,16 @@ impl Run {
             let mut executions: Vec<_> = engine.executions(self.now).collect();
             for execution in &mut executions {
                 // The gate is not in the journal, and waits begin again after a restart.
-                (execution.state, execution.why) = (State::Running, None);
+                execution.state = State::Running;
+                execution.why = None;
                 execution.stages.iter_mut().for_each(|stage| stage.next = None);
             }
             let mut obligations: Vec<_> = engine.obligations(self.now).collect();
             obligations.iter_mut().for_each(|obligation| obligation.next = None);
             (executions, obligations, engine.settled().cloned().collect::<Vec<_>>())
         };
-        let (live, read_back) = (seen(&self.engine), seen(&restored));
+        let live = seen(&self.engine);
+        let read_back = seen(&restored);
         for (live, read_back) in live.0.iter().zip(&read_back.0) {
             assert_eq!(live, read_back);
         }

@@ -154,7 +154,8 @@ stages:
         format!("{lost}. The execution is still running")
     );
     perform(&mut run, "warm", Fate::Refused(RetryAdvice::Never));
-    let (id, shown) = (view(&run).id, view(&run));
+    let id = view(&run).id;
+    let shown = view(&run);
     let goes_on = format!("{lost}. To continue: pointsman workflow retry {id} --reason \"…\"");
     assert_eq!(line(&shown, &seen("region-b", Health::NoQuorum)), goes_on);
     let all = whole(&run);
@@ -201,12 +202,11 @@ fn a_decision_needs_no_stage_name_if_it_is_unambiguous() {
         format!("pointsman workflow resolve {id} --as applied --reason \"…\"")
     );
     while state(&run, "warm") != "unresolved" {
-        match run.calls.iter().any(|call| call.stage == "warm") {
-            true => perform(&mut run, "warm", Fate::IdleUnknown),
-            false => {
-                run.sleep_till_woken();
-                settle(&mut run);
-            }
+        if run.calls.iter().any(|call| call.stage == "warm") {
+            perform(&mut run, "warm", Fate::IdleUnknown);
+        } else {
+            run.sleep_till_woken();
+            settle(&mut run);
         }
     }
     let refusal = refused(&mut run, all.clone(), OrderVerb::Applied);

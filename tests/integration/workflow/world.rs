@@ -79,7 +79,8 @@ impl World {
                     Op::Database(database) if database.role == DatabaseRole::Writer => {
                         let region = if database.region == "region-a" { "region-b" } else { "region-a" };
                         let mut op = database.clone();
-                        (op.role, op.region) = (DatabaseRole::Reader, region.to_owned());
+                        op.role = DatabaseRole::Reader;
+                        op.region = region.to_owned();
                         let what = format!("fence {region}");
                         Some(Box::new(Owed { region: region.into(), what, op: Op::Database(op) }))
                     }

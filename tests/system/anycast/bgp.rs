@@ -89,8 +89,10 @@ impl Client {
     fn start(host: &Host) -> Self {
         let socket = host.run(|| UdpSocket::bind("0.0.0.0:0").unwrap());
         socket.set_read_timeout(Some(Duration::from_secs(3))).unwrap();
-        let (answers, stop) = (Arc::<Mutex<Vec<_>>>::default(), Arc::<AtomicBool>::default());
-        let (noted, stopped) = (Arc::clone(&answers), Arc::clone(&stop));
+        let answers = Arc::<Mutex<Vec<_>>>::default();
+        let stop = Arc::<AtomicBool>::default();
+        let noted = Arc::clone(&answers);
+        let stopped = Arc::clone(&stop);
         let query = ask(1, &Name::parse("site.gtm.example.com").unwrap(), RecordType::A, None);
         let thread = std::thread::spawn(move || {
             let mut reply = [0; 512];
@@ -127,7 +129,8 @@ fn no_query_is_lost(speaker: Speaker) {
     find("bird", "bird2", SBIN);
     let net = Net::start(ROUTER + 1);
     let etcd = Etcd::start_on(&[net.host(ROUTER)]);
-    let (shop, router) = (Shop::start_on(&net.host(ROUTER)), Scratch::new("router"));
+    let shop = Shop::start_on(&net.host(ROUTER));
+    let router = Scratch::new("router");
     let _router = bird(&net, ROUTER, router.path(), ROUTER_CONFIG);
     let config = format!(
         "listen: {{dns: ['{ANYCAST}:53'], control: control.sock}}\ndns: {{announce_after: 2s, shutdown_delay: 4s}}\n{}",

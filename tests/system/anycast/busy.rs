@@ -13,7 +13,8 @@ use super::site::{PATIENCE, advice, prepare, until_advice};
 async fn the_advice_does_not_wait_for_the_control_loop() {
     let site = prepare("anycast-busy", "dns: {announce_after: 0s}\n");
     let (setup, _) = pointsman_sys::load(&site.config()).unwrap();
-    let (sockets, systemd) = (Sockets::bind(&setup.config.listen.dns, 1).ok(), Systemd::new());
+    let sockets = Sockets::bind(&setup.config.listen.dns, 1).ok();
+    let systemd = Systemd::new();
     let options = DaemonOptions {
         setup,
         signed: None,
@@ -29,7 +30,8 @@ async fn the_advice_does_not_wait_for_the_control_loop() {
     pointsman_admin::serve_control(&site.control(), false, handle.clone(), reloader, metrics).unwrap();
     until_advice(&site, "announce serving");
 
-    let ((blocks, is_blocked), (unblock, unblocked)) = (mpsc::channel(), mpsc::channel::<()>());
+    let (blocks, is_blocked) = mpsc::channel();
+    let (unblock, unblocked) = mpsc::channel::<()>();
     let querying = handle.clone();
     tokio::spawn(async move { querying.query(move |_, _| (blocks.send(()), unblocked.recv())).await });
     is_blocked.recv_timeout(PATIENCE).unwrap();

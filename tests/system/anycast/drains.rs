@@ -88,7 +88,8 @@ fn a_stopping_leader_hands_over_and_cannot_cover_a_drain() {
 fn sites_of_the_first_release_are_not_drained_or_relied_on() {
     let first = first_release();
     let etcd = Etcd::start(1);
-    let (mut old, mut new) = (sharing("drain-old", 0, &etcd, ""), sharing("drain-old", 1, &etcd, ""));
+    let mut old = sharing("drain-old", 0, &etcd, "");
+    let mut new = sharing("drain-old", 1, &etcd, "");
     let until_leader = |site: &Daemon, expected| {
         until("both sites to be connected", PATIENCE, || {
             leader(site) == Some(expected) && site.status().sites.iter().all(|site| site.connected)

@@ -32,7 +32,8 @@ async fn a_stopping_daemon_is_not_ready_and_works_until_a_second_signal() {
         shop.set_healthy(true);
         let mut site = prepare("stop-delay", &format!("dns: {{shutdown_delay: 5m}}\n{}", service(&shop)));
         let notify = site.directory().join("notify.sock");
-        let (systemd, mut command) = (UnixDatagram::bind(&notify).unwrap(), binary());
+        let systemd = UnixDatagram::bind(&notify).unwrap();
+        let mut command = binary();
         command.env("NOTIFY_SOCKET", &notify);
         site.start_by(command);
         signal(site.pid(), Signal::TERM);

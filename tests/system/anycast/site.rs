@@ -21,7 +21,8 @@ pub fn prepare(name: &str, config: &str) -> Daemon {
 
 /// One of two sites that share a store.
 pub fn sharing(name: &str, site: usize, etcd: &Etcd, more: &str) -> Daemon {
-    let (site, url) = (SITES[site], etcd.url(0));
+    let site = SITES[site];
+    let url = etcd.url(0);
     let store = format!("{{embedded: {{path: state}}, etcd: {{endpoints: ['{url}'], lease: 3s}}}}");
     prepare(
         &format!("{name}-{site}"),

@@ -60,8 +60,8 @@ fn a_reload_revokes_on_open_connections_and_cannot_be_rolled_back() {
     );
 
     // This request has begun before the revocation.
-    let (mut slow, body) =
-        (site.connect(), r#"{"reason": "test", "what": {"release_dial": {"service": "shop"}}}"#);
+    let mut slow = site.connect();
+    let body = r#"{"reason": "test", "what": {"release_dial": {"service": "shop"}}}"#;
     slow.send(&format!(
         "POST /v1/orders HTTP/1.1\r\nhost: a\r\n{phone}content-type: application/json\r\ncontent-length: {}\r\n\r\n",
         body.len()
@@ -123,7 +123,8 @@ fn client_certificates_are_verified_for_each_request() {
         assert_eq!(connect(&carol).ask("POST /v1/orders", headers, &dial).status, status, "{headers}");
     }
     site.daemon.write("carol.pem", &carol);
-    let (ca, pem) = (site.path("ca.pem"), site.path("carol.pem"));
+    let ca = site.path("ca.pem");
+    let pem = site.path("carol.pem");
     let output = site.daemon.cli(&[
         "api",
         "whoami",

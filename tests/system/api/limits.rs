@@ -49,7 +49,8 @@ fn oversized_and_slow_requests_are_refused_and_delay_nobody() {
     large.send(&format!("GET /healthz HTTP/1.1\r\nx: {}", "x".repeat(40_000)));
     assert!(large.answer().is_none_or(|answer| answer.status == 431));
 
-    let (mut no_body, mut half_a_header) = (post(&site.bearer("alice"), 100), site.connect());
+    let mut no_body = post(&site.bearer("alice"), 100);
+    let mut half_a_header = site.connect();
     half_a_header.send("GET /healthz HTTP/1.1\r\n");
     // More handshakes than the listener keeps, each stopped after the header of its first record.
     let stall = |_| {

@@ -81,7 +81,8 @@ impl Provider {
         let tls = acceptor(&(site.path("api.pem").into(), site.path("api.pem").into()));
         let shared = Arc::clone(&state);
         let server = Server::start(move |stream| {
-            let (tls, state) = (tls.clone(), Arc::clone(&shared));
+            let tls = tls.clone();
+            let state = Arc::clone(&shared);
             async move {
                 let Ok(stream) = tls.accept(stream).await else { return };
                 let service = hyper::service::service_fn(|request: Request<_>| {

@@ -60,7 +60,8 @@ fn the_reply_names_an_open_approval_of_the_revoked_person() {
     let site = Site::start("revoke-approver", &ROLES, "");
     site.daemon.order(&["workflow", "run", "move", "--from", "eu", "--to", "us"]);
     let mut execution = site.daemon.until_execution(State::Paused);
-    let (id, question) = (execution.id.0, execution.decisions.remove(0).question.unwrap().0);
+    let id = execution.id.0;
+    let question = execution.decisions.remove(0).question.unwrap().0;
     assert!(
         site.remote(
             &site.api,

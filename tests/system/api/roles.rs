@@ -82,7 +82,9 @@ fn soon() -> String {
 #[test]
 fn every_route_is_tried_with_every_role() {
     let (site, roles) = site_with_all_roles("api-routes");
-    let (document, mut client, mut seen) = (pointsman_admin::openapi(), site.connect(), BTreeSet::new());
+    let document = pointsman_admin::openapi();
+    let mut client = site.connect();
+    let mut seen = BTreeSet::new();
     for (path, methods) in document["paths"].as_object().unwrap() {
         for (method, operation) in methods.as_object().unwrap() {
             let method = method.to_uppercase();
@@ -131,7 +133,8 @@ fn every_route_is_tried_with_every_role() {
 fn every_order_is_tried_with_every_role() {
     let (site, roles) = site_with_all_roles("api-orders");
     // The names do not exist, so a permitted order is refused with 409.
-    let (at, past) = (soon(), "2001-01-01T00:00:00Z");
+    let at = soon();
+    let past = "2001-01-01T00:00:00Z";
     let over = |kind: &str, empty: bool| json!({"override": {"region": "x", "kind": kind, "expires": at, "even_if_empty": empty}});
     let drill = |whole: bool| json!({"drill": {"workflow": "x", "deactivate": "x", "percent": 1, "whole": whole, "expires": at}});
     let steer = |word: &str| json!({"steer": {"of": {"execution": "x"}, "word": word}});
@@ -207,9 +210,10 @@ fn every_order_is_tried_with_every_role() {
         let body = json!({"reason": "test", "what": what}).to_string();
         for (role, allowed) in &roles {
             let answer = client.ask("POST /v1/orders", &site.bearer(role), &body);
-            let expected: &[u16] = match needs.iter().all(|need| allowed.iter().any(|it| it == need)) {
-                true => &[200, 409],
-                false => &[403],
+            let expected: &[u16] = if needs.iter().all(|need| allowed.iter().any(|it| it == need)) {
+                &[200, 409]
+            } else {
+                &[403]
             };
             assert!(expected.contains(&answer.status), "{what} as {role}: {answer:?}");
         }

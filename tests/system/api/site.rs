@@ -82,7 +82,8 @@ impl Site {
 
     pub fn prepare(name: &str, roles: &[(&str, &str)], more: &str) -> Self {
         let deployment = Deployment::new(name, &["eu", "us", "ap"]).with_port("api").with_port("http");
-        let (daemon, ca) = (&deployment.daemon, new_ca());
+        let daemon = &deployment.daemon;
+        let ca = new_ca();
         let [api, http] = ["api", "http"].map(|port| deployment.address(port).to_string());
         let [eu, us, ap] =
             ["eu", "us", "ap"].map(|it| format!("{{layers: {{reach: [{{tcp: \"<{it}>\"}}]}}}}"));
@@ -93,7 +94,9 @@ impl Site {
             daemon
                 .write(&format!("{name}.yaml"), &WORKFLOW.replace("NAME", name).replace("SERVICE", service));
         }
-        let (mut tokens, mut entries, mut credentials) = (BTreeMap::new(), String::new(), String::new());
+        let mut tokens = BTreeMap::new();
+        let mut entries = String::new();
+        let mut credentials = String::new();
         for (name, role) in roles {
             let new = new_token().unwrap();
             entries += &format!("    {name}: {role}\n");
@@ -197,7 +200,8 @@ api:
 
     /// Runs a command with the token of a role, and without a configuration.
     pub fn remote(&self, servers: &str, role: &str, arguments: &[&str]) -> CommandOutput {
-        let (ca, token) = (self.path("ca.pem"), self.path(&format!("{role}.token")));
+        let ca = self.path("ca.pem");
+        let token = self.path(&format!("{role}.token"));
         let options = ["-c", "/nowhere", "--server", servers, "--server-ca", &ca, "--token-file", &token];
         binary().args(options).args(arguments).output().unwrap().into()
     }

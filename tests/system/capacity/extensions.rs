@@ -76,9 +76,11 @@ fn rollouts_and_scaled_objects_are_raised_and_restored() {
     let cluster = start();
     grant(&cluster, usize::MAX);
     let () = install(&cluster);
-    let (guest, api) = (cluster.kubeconfig("guest"), format!("{ROLLOUTS}/api"));
+    let guest = cluster.kubeconfig("guest");
+    let api = format!("{ROLLOUTS}/api");
     let specs = || ["api", "worker"].map(|name| cluster.get(&format!("{SCALED}/{name}"))["spec"].clone());
-    let (before, full) = (specs(), op(&guest, 100, &[]));
+    let before = specs();
+    let full = op(&guest, 100, &[]);
     assert_eq!([ready(&full), findings(&full, false)], ["", ""]);
     assert_eq!(specs(), before);
 
@@ -127,7 +129,8 @@ fn a_missing_definition_or_permission_is_a_note() {
     let cluster = start();
     grant(&cluster, REQUIRED_RULES);
     cluster.workload("Deployment", "web", 1);
-    let (admin, guest) = (cluster.admin(), cluster.kubeconfig("guest"));
+    let admin = cluster.admin();
+    let guest = cluster.kubeconfig("guest");
     let named = [("deployment/web", 2), ("rollout/api", 2)];
     is_applied(&perform(op(&admin, 100, &named[1..]), Act::Apply, 30), "rollout/api");
     let advice = findings(&op(&guest, 100, &named[..1]), false);

@@ -14,7 +14,8 @@ const MANUAL: &str = include_str!("../../../docs/reference/kubernetes-capacity.m
 fn a_failback_takes_back_the_capacity_of_the_failover() {
     let cluster = Kubernetes::start();
     cluster.ask("POST", "/api/v1/namespaces", &json!({"metadata": {"name": "shop"}}));
-    let (kubeconfig, port) = (cluster.admin().display().to_string(), cluster.port);
+    let kubeconfig = cluster.admin().display().to_string();
+    let port = cluster.port;
     let regions = [("eu", 2), ("us", 0)].map(|(name, pods)| {
         cluster.workload("Deployment", name, pods);
         format!(

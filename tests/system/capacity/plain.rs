@@ -42,9 +42,11 @@ fn a_real_cluster_gets_its_pods_and_keeps_them() {
     assert!(reason.contains("deployment/web: 0 of 6") && reason.contains("6 × pending"), "{reason}");
 
     // Pods that run a moment later.
-    let (kubernetes, over) = (Arc::new(kubernetes), Arc::new(AtomicBool::new(false)));
+    let kubernetes = Arc::new(kubernetes);
+    let over = Arc::new(AtomicBool::new(false));
     let node = std::thread::spawn({
-        let (kubernetes, over) = (Arc::clone(&kubernetes), Arc::clone(&over));
+        let kubernetes = Arc::clone(&kubernetes);
+        let over = Arc::clone(&over);
         move || {
             while !over.load(Ordering::Relaxed) {
                 kubernetes.run_pods();
@@ -109,9 +111,11 @@ fn a_real_cluster_gets_its_pods_and_keeps_them() {
 fn a_concurrent_change_is_not_reverted() {
     let state = Arc::new(Mutex::new((json!({"minReplicas": 2, "maxReplicas": 4}), 2u64, 0u64, false)));
     let answer = {
-        let (state, has_failed) = (Arc::clone(&state), Arc::new(AtomicBool::new(false)));
+        let state = Arc::clone(&state);
+        let has_failed = Arc::new(AtomicBool::new(false));
         move |method: Method, uri: Uri, headers: HeaderMap, body: Bytes| {
-            let (state, has_failed) = (Arc::clone(&state), Arc::clone(&has_failed));
+            let state = Arc::clone(&state);
+            let has_failed = Arc::clone(&has_failed);
             async move {
                 assert_eq!(headers["authorization"], "Bearer secret");
                 let mut state = state.lock().unwrap();
@@ -121,7 +125,8 @@ fn a_concurrent_change_is_not_reverted() {
                     let change: Value = serde_json::from_slice(&body).unwrap();
                     if *version == 0 {
                         // Another client has raised the number of pods since the agent read it.
-                        (*version, *pods) = (1, 5);
+                        *version = 1;
+                        *pods = 5;
                     }
                     if change["metadata"]["resourceVersion"].as_str() != Some(&version.to_string()) {
                         return (StatusCode::CONFLICT, json!({"message": "modified"}).to_string());

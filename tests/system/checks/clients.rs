@@ -40,9 +40,13 @@ const CLIENTS: [(&str, Prelude); 11] = [
 ];
 
 async fn connect(client: &str, address: &HostPort, files: &TrustFiles) {
-    let (contact, net, tls, ca) =
-        (&mut Contact::new(PATIENCE), &Net::new(), Some(files), files.ca.as_deref());
-    let (url, user, password) = (format!("https://{address}").parse().unwrap(), "a", &Secret::new("b"));
+    let contact = &mut Contact::new(PATIENCE);
+    let net = &Net::new();
+    let tls = Some(files);
+    let ca = files.ca.as_deref();
+    let url = format!("https://{address}").parse().unwrap();
+    let user = "a";
+    let password = &Secret::new("b");
     match client {
         "web" => {
             let request =
@@ -125,7 +129,8 @@ async fn every_client_trusts_the_same_servers_as_openssl() {
         let mut openssl = Command::new("openssl");
         openssl.args(["verify", "-purpose", "sslserver", "-verify_hostname", "localhost", "-trusted"]);
         let expected = openssl.arg(&made.ca).arg(&made.server.0).output().unwrap().status.success();
-        let (acceptor, files) = (&acceptor(&made), TrustFiles::ca(Some(&made.ca)));
+        let acceptor = &acceptor(&made);
+        let files = TrustFiles::ca(Some(&made.ca));
         for (client, prelude) in CLIENTS {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let address =
@@ -148,7 +153,8 @@ async fn every_client_trusts_the_same_servers_as_openssl() {
 fn mail_is_sent_over_tls_with_a_login() {
     let mut site = Deployment::new("mail-tls", &["eu", "us"]).with_port("mail");
     let made = make(site.daemon.directory()).remove(0);
-    let (port, (certificate, key)) = (site.address("mail").port(), &made.server);
+    let port = site.address("mail").port();
+    let (certificate, key) = &made.server;
     let server = format!(
         "import ssl, time
 from aiosmtpd import controller, handlers

@@ -102,7 +102,8 @@ async fn evaluates_the_answers_of_a_real_server() {
     passes(see(gone(a("gone.example.com"))).await, "NXDOMAIN, no A record");
     fails(see(gone(a("www.example.com"))).await, "NOERROR, wanted NXDOMAIN");
 
-    let (contains, equals) = (DnsRecords::Contains, DnsRecords::Equals);
+    let contains = DnsRecords::Contains;
+    let equals = DnsRecords::Equals;
     passes(see(records(a("www.example.com"), contains, &["192.0.2.11"])).await, "NOERROR");
     passes(see(records(a("www.example.com"), equals, &["192.0.2.11", "192.0.2.10"])).await, "NOERROR");
     fails(

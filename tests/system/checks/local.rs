@@ -114,7 +114,8 @@ fn a_dead_address_does_not_hide_one_that_replies() {
     let pair = Pair(net);
     pair.0.settle(0, &["2001:db8::1"]);
     let scratch = Scratch::new("icmp-both");
-    let (file, hosts) = (scratch.path().join("pointsman.yaml"), scratch.path().join("hosts"));
+    let file = scratch.path().join("pointsman.yaml");
+    let hosts = scratch.path().join("hosts");
     let text = "version: 1\nmode: observe\nsite: {name: here}\nlisten: {dns: [\"127.0.0.1:5353\"]}\n\
                 regions: {eu: {layers: {reach: [{icmp: {host: both.example, timeout: 2s}}]}}}\n";
     std::fs::write(&file, text).unwrap();
@@ -256,13 +257,15 @@ async fn the_environment_is_clean() {
 
 #[tokio::test]
 async fn the_number_of_concurrent_programs_is_limited() {
-    let (net, scratch) = (Net::new(), Scratch::new("exec-turns"));
+    let net = Net::new();
+    let scratch = Scratch::new("exec-turns");
     // Each program counts how many run at the same time.
     let script = format!("cd {}; : > $$; sleep 0.1; ls | wc -l; sleep 0.1; rm $$", scratch.path().display());
     let check = CheckKind::Exec(exec(&script, ExitCodes::Plain));
     let mut running = tokio::task::JoinSet::new();
     for _ in 0..100 {
-        let (net, check) = (net.clone(), check.clone());
+        let net = net.clone();
+        let check = check.clone();
         let patience = Duration::from_secs(30);
         running.spawn(async move { probe::check(&net, CheckId(7), &check, patience).await.unwrap().finding });
     }

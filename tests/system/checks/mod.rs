@@ -242,7 +242,8 @@ fn tls(port: u16, name: &str, ca: Option<&std::path::Path>, days: u64) -> CheckK
 async fn tls_judges_the_certificate() {
     let scratch = Scratch::new("tls");
     let (server, certificates) = tls_server(scratch.path(), in_days(11)).await;
-    let (port, ca) = (server.port(), Some(certificates.ca.as_path()));
+    let port = server.port();
+    let ca = Some(certificates.ca.as_path());
     passes(run(tls(port, "localhost", ca, 7)).await, "certificate valid for 10d");
     passes(run(tls(port, "127.0.0.1", ca, 0)).await, "certificate valid for 10d");
     fails(run(tls(port, "localhost", ca, 30)).await, "certificate expires in 10d, wanted 30d");
@@ -382,7 +383,8 @@ async fn every_check_sees_the_current_certificate() {
     let kinds = Arc::new(Mutex::new(Vec::new()));
     let seen = Arc::clone(&kinds);
     let server = Server::start(move |stream| {
-        let (acceptor, seen) = (acceptor.clone(), Arc::clone(&seen));
+        let acceptor = acceptor.clone();
+        let seen = Arc::clone(&seen);
         async move {
             if let Ok(mut stream) = acceptor.accept(stream).await {
                 seen.lock().unwrap().push(stream.get_ref().1.handshake_kind());

@@ -47,8 +47,10 @@ impl Nginx {
 }
 
 fn configuration(directory: &Path, certificates: &Certificates, ports: [u16; 5]) -> String {
-    let (at, [plain, h2c, tls, old, asking]) = (directory.display(), ports);
-    let (certificate, key) = (certificates.server.0.display(), certificates.server.1.display());
+    let at = directory.display();
+    let [plain, h2c, tls, old, asking] = ports;
+    let certificate = certificates.server.0.display();
+    let key = certificates.server.1.display();
     let ca = certificates.ca.display();
     let locations = format!(
         r#"

@@ -9,7 +9,9 @@ use crate::common::daemon;
 use crate::common::{Scratch, ports};
 
 fn configuration(nginx: &Nginx, refusing: u16) -> String {
-    let (plain, tls, ca) = (nginx.plain, nginx.tls, nginx.certificates.ca.display());
+    let plain = nginx.plain;
+    let tls = nginx.tls;
+    let ca = nginx.certificates.ca.display();
     format!(
         r#"version: 1
 mode: observe

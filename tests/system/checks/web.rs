@@ -61,7 +61,8 @@ async fn uses_the_configured_http_version() {
         (secure(nginx.old, Auto), "HTTP/1.1"),
         (secure(nginx.old, V1_1), "HTTP/1.1"),
     ] {
-        let (url, version) = (check.url.clone(), check.version);
+        let url = check.url.clone();
+        let version = check.version;
         let finding = see(expecting(check, spoken)).await;
         assert!(matches!(finding, Finding::Pass(_)), "{url} {version:?}: {finding:?}, not {spoken}");
     }

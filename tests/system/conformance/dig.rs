@@ -151,7 +151,8 @@ fn output_matches_dig() {
         let arguments = [&["query", "--zone", zone.to_str().unwrap(), name, rtype][..], to_us].concat();
         let output = pointsman(Path::new("/nowhere"), &arguments);
         assert!(output.succeeded(), "{arguments:?}: {output}");
-        let (theirs, ours) = (body(&theirs), body(&output.out));
+        let theirs = body(&theirs);
+        let ours = body(&output.out);
         assert!(ours.contains("->>HEADER<<-"), "{output}");
         if ours != theirs {
             wrong.push(format!("{name} {rtype} {to_us:?}\nwe:\n{ours}\ndig:\n{theirs}\n"));

@@ -81,7 +81,8 @@ fn minimal(mut reply: Reply, apex: &Name) -> Reply {
 /// Whether one reply's records are a subset of the other's, as when two servers follow a circle for a
 /// different number of turns.
 fn are_parts(one: &Reply, other: &Reply) -> bool {
-    let (one_answer, other_answer) = (&one.sections[ANSWER], &other.sections[ANSWER]);
+    let one_answer = &one.sections[ANSWER];
+    let other_answer = &other.sections[ANSWER];
     let is_part = one_answer.is_subset(other_answer) || other_answer.is_subset(one_answer);
     is_part && one.rcode == other.rcode && one.sections[1..] == other.sections[1..]
 }

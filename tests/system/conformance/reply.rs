@@ -79,7 +79,8 @@ pub fn table(apex: &Name, text: &str) -> Result<Table, Diagnostics> {
 pub fn engine(table: &Table, query: &[u8], over_tcp: bool) -> Option<Vec<u8>> {
     let transport = if over_tcp { Transport::Tcp } else { Transport::Udp };
     let asker = Asker { client: [127, 0, 0, 1].into(), transport };
-    let (mut out, mut worker) = (vec![0; 65_535], WorkerState::new(fastrand::Rng::with_seed(1), 0));
+    let mut out = vec![0; 65_535];
+    let mut worker = WorkerState::new(fastrand::Rng::with_seed(1), 0);
     let len = answer(query, &mut out, table, &asker, &mut worker)?;
     out.truncate(len);
     Some(out)

@@ -86,7 +86,8 @@ impl System for Postgresql {
 
     fn check(&mut self, to: usize, _: &Proxy) {
         self.moves += 1;
-        let (new, applications) = (&self.servers[to], self.applications.take().unwrap());
+        let new = &self.servers[to];
+        let applications = self.applications.take().unwrap();
         block_on(applications[to].until_acknowledged(1));
         nothing_is_lost(&applications.map(|application| block_on(application.stop())), to, &notes(new));
         assert_eq!(new.sql(TIMELINE), (self.moves + 1).to_string());
@@ -135,8 +136,9 @@ impl System for Mariadb {
 
     fn check(&mut self, to: usize, _: &Proxy) {
         self.moves += 1;
-        let (old, new, applications) =
-            (&self.servers[1 - to], &self.servers[to], self.applications.take().unwrap());
+        let old = &self.servers[1 - to];
+        let new = &self.servers[to];
+        let applications = self.applications.take().unwrap();
         block_on(applications[to].until_acknowledged(1));
         nothing_is_lost(&applications.map(|application| block_on(application.stop())), to, &new.notes());
         assert_eq!(
@@ -150,7 +152,8 @@ impl System for Mariadb {
 
 /// The files for servers under Patroni, by their addresses in each region.
 fn under_patroni(proxy: &Proxy, daemon: &Daemon, hosts: [&[String]; 2], spans_regions: bool) -> Files {
-    let (sql, rest) = (ports::free(), ports::free());
+    let sql = ports::free();
+    let rest = ports::free();
     let place = |host: &String| {
         proxy.at(&format!("{host}:{sql}"), &format!("{host}:5432"));
         proxy.at(&format!("{host}:{rest}"), &format!("{host}:8008"));

@@ -83,14 +83,17 @@ struct Site<S> {
 
 impl<S: System> Site<S> {
     fn start(ways: &[Way]) -> Self {
-        let (daemon, proxy, port) = (Daemon::prepare("crashes"), Proxy::new(S::CHANGES), ports::free());
+        let daemon = Daemon::prepare("crashes");
+        let proxy = Proxy::new(S::CHANGES);
+        let port = ports::free();
         let (system, Files { top, region, stages }) = S::start(&proxy, &daemon);
         let mut agents = format!("  Http: {{url: \"http://127.0.0.1:{port}\", token: {{file: token}}}}\n");
         let mut bus = None;
         if ways.contains(&Way::Kafka) {
             let (kafka, etcd) = bus.insert((Kafka::start_here(), Etcd::start(1)));
             kafka.create_topic("calls", 1, &[]);
-            let (broker, member) = (kafka.address(0), etcd.url(0));
+            let broker = kafka.address(0);
+            let member = etcd.url(0);
             let text = format!(
                 "{{kafka: {{brokers: [\"{broker}\"], topic: calls}}, etcd: {{endpoints: [\"{member}\"]}}}}"
             );
@@ -163,7 +166,8 @@ impl<S: System> Site<S> {
             "test",
         ]);
         assert!(output.succeeded() || self.proxy.has_killed(), "{output}");
-        let (mut restarted, mut approved) = (false, false);
+        let mut restarted = false;
+        let mut approved = false;
         until("the execution to succeed", PATIENCE, || {
             if self.proxy.has_killed() && !std::mem::replace(&mut restarted, true) {
                 match victim {

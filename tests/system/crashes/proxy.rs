@@ -71,8 +71,9 @@ impl Proxy {
 
     /// Like `before`, but listens at the given address.
     pub fn at(&self, address: &str, target: &str) -> SocketAddr {
-        let (listener, target, proxy) =
-            (TcpListener::bind(address).unwrap(), target.to_owned(), self.clone());
+        let listener = TcpListener::bind(address).unwrap();
+        let target = target.to_owned();
+        let proxy = self.clone();
         let address = listener.local_addr().unwrap();
         std::thread::spawn(move || {
             for client in listener.incoming().flatten() {
@@ -90,7 +91,8 @@ impl Proxy {
                 let _ = std::io::copy(&mut server, &mut client);
                 let _ = client.shutdown(Shutdown::Both);
             });
-            let (mut buffer, mut prepared) = (vec![0; 1 << 16], Prepared::default());
+            let mut buffer = vec![0; 1 << 16];
+            let mut prepared = Prepared::default();
             while let Ok(length @ 1..) = client.read(&mut buffer) {
                 let request = String::from_utf8_lossy(&buffer[..length]);
                 let changes =

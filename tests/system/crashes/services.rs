@@ -39,13 +39,14 @@ impl System for Hooks {
     fn start(proxy: &Proxy, _: &Daemon) -> (Self, Files) {
         let curl = find("curl", "curl", &[]).display().to_string();
         let done = Arc::<Mutex<Vec<String>>>::default();
-        let (written, read) = (Arc::clone(&done), Arc::clone(&done));
+        let written = Arc::clone(&done);
+        let read = Arc::clone(&done);
         let route =
             post(async move |Path(what)| written.lock().unwrap().push(what)).get(async move |Path(what)| {
                 if read.lock().unwrap().contains(&what) { StatusCode::OK } else { StatusCode::NOT_FOUND }
             });
-        let (server, shop) =
-            (block_on(Server::http(Router::new().route("/{what}", route))), block_on(Shop::start()));
+        let server = block_on(Server::http(Router::new().route("/{what}", route)));
+        let shop = block_on(Shop::start());
         let [jobs, hooks] =
             [server.address, shop.address()].map(|at| format!("http://{}", proxy.before(&at.to_string())));
         let stages = [
@@ -116,7 +117,8 @@ impl System for Route53 {
         let moto = Moto::start();
         daemon.write("id", &moto.changes[0]);
         daemon.write("key", &moto.changes[1]);
-        let (zone, endpoint) = (&moto.zone, proxy.before(moto.endpoint.trim_start_matches("http://")));
+        let zone = &moto.zone;
+        let endpoint = proxy.before(moto.endpoint.trim_start_matches("http://"));
         let route53 = format!(
             "hosted_zone: {zone}, endpoint: 'http://{endpoint}', access_key_id: {{file: id}}, secret_access_key: {{file: key}}"
         );
@@ -165,11 +167,12 @@ impl System for Scale {
         kubernetes.ask("POST", "/api/v1/namespaces", &json!({"metadata": {"name": "shop"}}));
         kubernetes.workload("Deployment", "web", 1);
         kubernetes.autoscaler("Deployment", "web", 1, 2);
-        let (server, file) =
-            (format!("127.0.0.1:{}", kubernetes.port), kubernetes.directory().join("by-proxy"));
+        let server = format!("127.0.0.1:{}", kubernetes.port);
+        let file = kubernetes.directory().join("by-proxy");
         let direct = std::fs::read_to_string(kubernetes.admin()).unwrap();
         std::fs::write(&file, direct.replace(&server, &proxy.before(&server).to_string())).unwrap();
-        let (cluster, (stop, stopped)) = (Arc::clone(&kubernetes), channel());
+        let cluster = Arc::clone(&kubernetes);
+        let (stop, stopped) = channel();
         let thread = std::thread::spawn(move || {
             while stopped.recv_timeout(Duration::from_millis(300)) == Err(RecvTimeoutError::Timeout) {
                 cluster.run_pods();

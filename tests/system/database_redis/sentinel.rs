@@ -47,7 +47,8 @@ impl Regions {
     fn writer(&self, region: usize) -> DatabaseOp {
         let mut op = writer(&self.servers, REGIONS[region]);
         let login = |user: String| RedisLogin { user: Some(user), password: op.password.clone() };
-        let (down_after, failover_timeout) = (self.down_after, Duration::from_secs(7));
+        let down_after = self.down_after;
+        let failover_timeout = Duration::from_secs(7);
         let group = |(region, sentinels): (&str, &[Sentinel; 3])| {
             let addresses = sentinels.iter().map(|sentinel| loopback(sentinel.port)).collect();
             let options = SentinelOptions { quorum: 2, down_after, failover_timeout, parallel_syncs: 4 };
@@ -119,16 +120,20 @@ async fn monitoring_moves_with_the_writer(program: &Path) {
     let mut regions = Regions::start(program, NEVER);
     let mut all = Vec::new();
     for turn in 0..times(2) as usize * 2 {
-        let (from, to, stage) = (turn % 2, 1 - turn % 2, format!("move-{turn}"));
+        let from = turn % 2;
+        let to = 1 - turn % 2;
+        let stage = format!("move-{turn}");
         assert_eq!(obstacles(regions.writer(to)).await, "");
-        let (old, new) = (regions.servers[from * 2].writer(), regions.servers[to * 2].writer());
+        let old = regions.servers[from * 2].writer();
+        let new = regions.servers[to * 2].writer();
         old.until_acknowledged(WRITES);
         let promotion = || call(&stage, regions.writer(to));
         let outcome =
             if turn < 2 { perform(promotion()).await } else { interrupted_until_done(promotion).await };
         applied(outcome, &format!("the Sentinels of {} monitor", REGIONS[to]));
         new.until_acknowledged(WRITES);
-        let (old, new) = (old.stop(), new.stop());
+        let old = old.stop();
+        let new = new.stop();
         never_two_writers(&old, &new);
         all.extend(old.into_iter().chain(new));
         regions.until_monitored(to * 2);
@@ -264,7 +269,8 @@ async fn a_move_that_would_fight_with_sentinels_is_refused() {
         regions.is_refused("cannot be stopped or started").await;
         regions.sentinels[region][1].start();
     }
-    let ([east, second, west, _], sentinel) = (&regions.servers, &regions.sentinels[1][0]);
+    let [east, second, west, _] = &regions.servers;
+    let sentinel = &regions.sentinels[1][0];
     sentinel.run("ACL SETUSER pointsman -sentinel|monitor");
     regions.is_refused("pointsman may not run sentinel|monitor").await;
     sentinel.run("ACL SETUSER pointsman +sentinel|monitor");
@@ -328,7 +334,8 @@ async fn unattended_cycles(program: &Path) {
         format!("{:?}", ports.iter().map(|port| loopback(*port).to_string()).collect::<Vec<_>>())
     };
     let group = |at: usize| {
-        let (region, addresses) = (REGIONS[at], list(&regions.sentinels[at].each_ref().map(|it| it.port)));
+        let region = REGIONS[at];
+        let addresses = list(&regions.sentinels[at].each_ref().map(|it| it.port));
         format!("{region}: {{addresses: {addresses}, auth_user: sentinel-{region}, auth_pass: {password}}}")
     };
     let ports = regions.servers.each_ref().map(|server| server.port);
@@ -355,7 +362,8 @@ async fn unattended_cycles(program: &Path) {
     };
     let mut all = Vec::new();
     for turn in 0..times(2) as usize {
-        let (from, to) = (turn % 2, 1 - turn % 2);
+        let from = turn % 2;
+        let to = 1 - turn % 2;
         until("both regions to be healthy", PATIENCE, || {
             REGIONS[..2].iter().all(|it| daemon.health(it) == "healthy")
         });
@@ -366,7 +374,8 @@ async fn unattended_cycles(program: &Path) {
         regions.sentinels[from].iter_mut().for_each(Sentinel::kill);
         regions.servers[from * 2..][..2].iter_mut().for_each(Server::kill);
         regions.servers[to * 2 + 1].resume();
-        let (written, new) = (old.stop(), regions.servers[to * 2].writer());
+        let written = old.stop();
+        let new = regions.servers[to * 2].writer();
         // The checks choose the most advanced replica only once they have seen the writer fail.
         until("the region to be lost", PATIENCE, || {
             !matches!(&*daemon.health(REGIONS[from]), "healthy" | "degraded")

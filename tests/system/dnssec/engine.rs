@@ -23,7 +23,8 @@ safe       DS    12345 13 2 0000000000000000000000000000000000000000000000000000
 const TYPES: [u16; 16] = [1, 28, 2, 5, 6, 15, 16, 33, 39, 43, 47, 48, 59, 60, 65, 255];
 
 fn pick(name: &str, _: &pointsman_config::Service) -> Pick {
-    let (eu, us) = (region(0, 1), region(1, 3));
+    let eu = region(0, 1);
+    let us = region(1, 3);
     match name {
         "spread" => Pick::One(vec![eu, us]),
         "together" => Pick::All(vec![eu.0, us.0]),
@@ -159,7 +160,8 @@ fn nxdomain_is_returned_to_clients_that_support_compact_denial() {
 fn online_signatures_are_cached() {
     let keys = one_key("example.com", Algorithm::Ed25519);
     zoo_of(&keys, |zoo| {
-        let (a, mx) = (RecordType::A, RecordType::MX);
+        let a = RecordType::A;
+        let mx = RecordType::MX;
         let mut asked = |text: &str, rtype, made, found| {
             let message = zoo.signed(text, rtype);
             let wire = name(text);
@@ -231,7 +233,8 @@ fn rate_limited_answers_are_not_signed() {
     zoo_with(&config, &keys, |zoo| {
         zoo.worker.limiter.prepare(&mut fastrand::Rng::with_seed(1));
         let table = zoo.table;
-        let (mut sent, mut out) = ([0; 2], [0; 1232]);
+        let mut sent = [0; 2];
+        let mut out = [0; 1232];
         for n in 0..60 {
             for at in ["", ".wild"] {
                 let query =
@@ -290,7 +293,8 @@ fn oversized_key_sets_are_truncated_as_rfc_8906_requires() {
         let key = new_key(Algorithm::EcdsaP256Sha256, flags);
         KeyUse { key, published: true, signs_keys, signs_zone, for_parent: signs_keys }
     };
-    let (ksk, zsk) = (Flags::SecureEntryPoint, Flags::Zone);
+    let ksk = Flags::SecureEntryPoint;
+    let zsk = Flags::Zone;
     let uses =
         [used(ksk, true, false), used(ksk, true, false), used(zsk, false, true), used(zsk, false, false)];
     let four = ZoneKeys::new(name("example.com"), &uses, false, 300, SignatureTimes::default()).unwrap();
@@ -326,7 +330,8 @@ fn denials_list_every_type_and_respect_the_negative_ttl() {
     let keys = one_key("example.com", Algorithm::Ed25519);
     let minimum = 30;
     zoo_of(&keys, |zoo| {
-        let (mut denials, mut shown) = (0, 0);
+        let mut denials = 0;
+        let mut shown = 0;
         for text in names() {
             let wire = name(&text);
             let nsec = zoo.signed(&text, RecordType::NSEC);
@@ -374,7 +379,9 @@ fn denials_list_the_types_of_all_regions() {
 ";
     let keys = one_key("example.com", Algorithm::Ed25519);
     zoo_with(&format!("{}{split}", zoo::CONFIG), &keys, |zoo| {
-        let (a, txt, aaaa) = (RecordType::A, RecordType::TXT, RecordType::AAAA);
+        let a = RecordType::A;
+        let txt = RecordType::TXT;
+        let aaaa = RecordType::AAAA;
         for (asked, others) in
             [(RecordType::MX, vec![a, txt, aaaa]), (aaaa, vec![a, txt]), (txt, vec![a, aaaa])]
         {
@@ -451,7 +458,8 @@ fn combined_sets_are_signed_again_with_the_whole_zone() {
     let service = config.services.values().next().unwrap();
     let choice = Choice::of(Pick::All(vec![RegionId(0), RegionId(2)]), 20);
     let answers = Answers::compile(service, &Audience::unlocated(service), &choice);
-    let (mut unions, four) = (Unions::default(), name("four.example.com"));
+    let mut unions = Unions::default();
+    let four = name("four.example.com");
     for now in [NOW, NOW + 30 * 86_400] {
         let signed = sign(&image, &config.services, &[Arc::clone(&keys)], now);
         // Signatures last 14 days, less up to a twentieth, and are renewed five days before the first one ends.
@@ -505,7 +513,8 @@ fn cached_online_signatures_are_renewed_with_the_zone() {
         asking.worker = worker.take().unwrap_or(asking.worker);
         let validator = Validator { now: now as u32, ..validator(&keys) };
         for (text, rtype) in [("nothing", 1), ("q.wild", 1), ("q.wild", 28)] {
-            let (text, rtype) = (format!("{text}.example.com"), RecordType(rtype));
+            let text = format!("{text}.example.com");
+            let rtype = RecordType(rtype);
             let message = asking.signed(&text, rtype);
             let checked = validator.check(&message, name(&text).as_wire(), rtype);
             checked.unwrap_or_else(|why| panic!("{why}\n{message}"));

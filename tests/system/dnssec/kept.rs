@@ -20,7 +20,8 @@ fn image(serial: u32, more: &str) -> Arc<Image> {
 }
 
 fn sign(image: &Image, keys: &Arc<ZoneKeys>, kept: SignatureCache, now: i64) -> (Signed, Account) {
-    let (services, now) = (Named::default(), Timestamp::from_second(now).unwrap());
+    let services = Named::default();
+    let now = Timestamp::from_second(now).unwrap();
     let signing = Signing::new(image, &services, std::slice::from_ref(keys), now).unwrap();
     let signing = signing.with_cache(Arc::new(kept));
     let parts = (0..3).map(|nth| signing.part(nth, 3)).collect();

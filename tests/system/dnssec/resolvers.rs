@@ -225,7 +225,8 @@ fn an_unbound_follows_flips_and_failbacks() {
         assert!(is_secure(&message), "{text} {rtype}:\n{message}");
         addresses(&message)
     };
-    let (a, aaaa) = (RecordType::A, RecordType::AAAA);
+    let a = RecordType::A;
+    let aaaa = RecordType::AAAA;
     let expire = || std::thread::sleep(Duration::from_millis(2100));
     assert_eq!(secure("storefront.example.com", a), ["192.0.2.10"]);
     assert_eq!(secure("spread.example.com", aaaa), ["2001:db8::11"]);
@@ -266,8 +267,8 @@ fn unbound_keeps_validating_when_signatures_are_renewed() {
 #[test]
 fn a_wrong_trust_anchor_fails_validation() {
     // Shows that the tests above can fail: with another key as its anchor, Unbound rejects the answers.
-    let (keys, others) =
-        (one_key("example.com", Algorithm::Ed25519), one_key("example.com", Algorithm::Ed25519));
+    let keys = one_key("example.com", Algorithm::Ed25519);
+    let others = one_key("example.com", Algorithm::Ed25519);
     let running = Running::start(&keys, |_| Pick::One(vec![(EU, 1)]), 1);
     let unbound = running.unbound(&others);
     assert_eq!(resolve(unbound.address, "host.example.com", RecordType::A).rcode(), Rcode::SERVFAIL);

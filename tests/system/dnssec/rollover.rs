@@ -95,7 +95,8 @@ impl ValidatedZone {
         let server = DnsServer::start(sockets, Arc::clone(&table), &zoo::config(CONFIG).dns, None).unwrap();
         let anchors = crate::dnssec::resolvers::anchors(&parent_keys);
         let unbound = Unbound::validating_below(&["corp", "x.corp"], address, &anchors);
-        let (ring, keys) = (KeyRing::new(), BTreeMap::new());
+        let ring = KeyRing::new();
+        let keys = BTreeMap::new();
         let mut zone = Self {
             ring,
             policy,

@@ -155,9 +155,10 @@ impl Validator {
         set: &[&MessageRecord],
         signatures: &[&MessageRecord],
     ) -> Result<(), String> {
-        match self.is_signed(owner, rtype, set, signatures)? {
-            true => Ok(()),
-            false => Err(format!("unsigned: {} {rtype}", ShowName(owner))),
+        if self.is_signed(owner, rtype, set, signatures)? {
+            Ok(())
+        } else {
+            Err(format!("unsigned: {} {rtype}", ShowName(owner)))
         }
     }
 
@@ -192,7 +193,10 @@ impl Validator {
         rrsig: &[u8],
     ) -> Result<(), String> {
         let four = |at: usize| u32::from_be_bytes([rrsig[at], rrsig[at + 1], rrsig[at + 2], rrsig[at + 3]]);
-        let (labels, ttl, expiration, inception) = (usize::from(rrsig[3]), four(4), four(8), four(12));
+        let labels = usize::from(rrsig[3]);
+        let ttl = four(4);
+        let expiration = four(8);
+        let inception = four(12);
         if (self.now.wrapping_sub(inception) as i32) < 0 || (expiration.wrapping_sub(self.now) as i32) < 0 {
             return Err(format!("holds from {inception} to {expiration}, and it is {}", self.now));
         }
@@ -260,7 +264,8 @@ fn is_below(name: &[u8], above: &[u8]) -> bool {
 }
 
 fn count_labels(name: &[u8]) -> usize {
-    let (mut at, mut count) = (0, 0);
+    let mut at = 0;
+    let mut count = 0;
     while name[at] != 0 {
         at += usize::from(name[at]) + 1;
         count += 1;

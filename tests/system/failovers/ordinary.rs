@@ -85,8 +85,8 @@ fn far_away(port: u16) -> u16 {
                 tokio::time::sleep(ONE_WAY * 2).await;
                 let Ok(server) = TcpStream::connect(("127.0.0.1", port)).await else { return };
                 [&client, &server].iter().for_each(|it| it.set_nodelay(true).unwrap());
-                let ((from_client, to_client), (from_server, to_server)) =
-                    (client.into_split(), server.into_split());
+                let (from_client, to_client) = client.into_split();
+                let (from_server, to_server) = server.into_split();
                 tokio::join!(carry(from_client, to_server), carry(from_server, to_client));
             });
         }

@@ -52,7 +52,8 @@ async fn only_the_checks_of_the_same_server_replace_tries() {
     pair.east.kill();
     let logins = refuse(pair.east.port).await;
     for (refusing, tries) in [(&pair.west, 3), (&pair.east, 1)] {
-        let (before, refusing) = (logins(), vec![refusing.target().address]);
+        let before = logins();
+        let refusing = vec![refusing.target().address];
         let outcome = apply(PROMOTE, DatabaseOp { refusing, ..pair.writer("west") }).await;
         assert!(matches!(outcome, Outcome::Ask { .. }), "{outcome:?}");
         assert_eq!(logins() - before, tries);

@@ -88,10 +88,8 @@ fn a_standby_that_does_not_apply_or_receive_the_log_is_not_relied_on() {
     let [fra, ams] = postgres::<2>(&[]);
     set(&ams, "max_standby_streaming_delay", "-1");
     let world = Replicated::postgres(&[&fra, &ams], unattended());
-    let (reader, sleeping) = (
-        format!("{} user=app password=apples dbname=postgres", ams.place()),
-        "FROM pg_stat_activity WHERE wait_event = 'PgSleep'",
-    );
+    let reader = format!("{} user=app password=apples dbname=postgres", ams.place());
+    let sleeping = "FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
     std::thread::scope(|scope| {
         scope.spawn(|| query(&reader, "SELECT count(*) FROM orders; SELECT pg_sleep(90)"));
         until("the query", PATIENCE, || ams.sql(&format!("SELECT count(*) {sleeping}")) == "1");

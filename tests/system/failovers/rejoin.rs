@@ -122,10 +122,13 @@ fn planned_cycles_under_load_need_no_operator_and_lose_nothing() {
     set(&servers[1], "autovacuum", "off");
     let (world, hosts) = start_when(&servers, ON_RETURN, &rejoin_stage(""));
     world.ready(0);
-    let (mut acknowledged, _runtime) = (0, runtime().enter());
+    let mut acknowledged = 0;
+    let _runtime = runtime().enter();
     for turn in 0..times(2) as usize {
-        let (old, new) = (turn % 2, 1 - turn % 2);
-        let (before, after) = (servers[old].writer("app"), servers[new].writer("app"));
+        let old = turn % 2;
+        let new = 1 - turn % 2;
+        let before = servers[old].writer("app");
+        let after = servers[new].writer("app");
         runtime().block_on(before.until_acknowledged(5));
         world.until_seen_as_writer(&servers[old]);
         until("the target to be healthy", PATIENCE, || world.daemon.health(REGIONS[new]) == "healthy");
@@ -149,7 +152,8 @@ fn after_crashes_under_load_every_acknowledged_commit_is_on_both_servers_or_save
     let (world, hosts) = start_when(&servers, ON_RETURN, &rejoin_stage("lost_commits: save"));
     let _runtime = runtime().enter();
     for turn in 0..times(1) as usize {
-        let (old, new) = (turn % 2, 1 - turn % 2);
+        let old = turn % 2;
+        let new = 1 - turn % 2;
         // Each load numbers its notes from 1.
         servers[old].sql("UPDATE orders SET note = NULL");
         servers[old].wait_for(&servers[new]);
@@ -260,7 +264,8 @@ fn a_server_keeps_its_data_if_its_login_is_wrong_or_the_writer_dies_during_the_r
 fn a_server_that_was_promoted_while_the_lock_was_gone_keeps_its_commits() {
     let mut servers = postgres::<2>(&["autovacuum = off"]);
     let (world, hosts) = start(&servers, &rejoin_stage("").replace("max_attempts: 60", "max_attempts: 1"));
-    let ([fra, _], host) = (&mut servers, &hosts[0]);
+    let [fra, _] = &mut servers;
+    let host = &hosts[0];
     world.move_to_ams();
     host.hold_after(Some("IDENTIFY_SYSTEM"));
     world.order(&["workflow", "run", "rejoin", "--from", "ams", "--to", "fra"]);

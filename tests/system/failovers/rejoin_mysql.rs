@@ -95,7 +95,9 @@ impl Pair {
 
     /// Moves the writer away from a server that has crashed, without an approval.
     fn fail_over(&self, old: usize) {
-        let (from, to, earlier) = (REGIONS[old], REGIONS[1 - old], self.world.execution());
+        let from = REGIONS[old];
+        let to = REGIONS[1 - old];
+        let earlier = self.world.execution();
         self.world.order(&["workflow", "run", "failover", "--from", from, "--to", to, "--even-if-unfit"]);
         let execution = self.world.settled_after(&earlier);
         assert!(has_succeeded(&execution), "{execution:#}");
@@ -144,12 +146,14 @@ fn unattended_cycles(kind: Kind) {
     let Pair { world, hosts, servers } = &pair;
     let _runtime = runtime().enter();
     for turn in 0..times(1) as usize {
-        let (old, new) = (turn % 2, 1 - turn % 2);
+        let old = turn % 2;
+        let new = 1 - turn % 2;
         // Each load numbers its notes from 1.
         servers[old].sql("UPDATE shop.orders SET note = 'old'");
         servers[old].wait_for(&servers[new]);
         pair.until_seen_as_writer(old);
-        let (before, after) = (servers[old].writer(), servers[new].writer());
+        let before = servers[old].writer();
+        let after = servers[new].writer();
         runtime().block_on(before.until_acknowledged(5));
         let has_loss = turn % 3 != 2;
         if has_loss {

@@ -157,8 +157,8 @@ impl Load {
             let mut acknowledged = Vec::new();
             for (n, server) in servers.iter().cycle().enumerate().take_while(|_| Arc::strong_count(&own) > 1)
             {
-                let (login, note) =
-                    (format!("host={server} user=app dbname=postgres"), format!("{turn}-{n}"));
+                let login = format!("host={server} user=app dbname=postgres");
+                let note = format!("{turn}-{n}");
                 if query(&login, &format!("INSERT INTO orders (note) VALUES ('{note}')")).is_ok() {
                     acknowledged.push(note);
                     own.fetch_add(1, Ordering::Relaxed);
@@ -221,7 +221,9 @@ fn a_diverged_standby_leader_that_cannot_start_again_is_saved_and_copied() {
 fn cycles_under_load_end_with_identical_data_and_every_acknowledged_commit_live_or_saved() {
     let mut regions = Regions::start(ON_RETURN, ("lost_commits: save", 60));
     for turn in 0..times(1) as usize {
-        let (old, new, crashes) = (turn % 2, 1 - turn % 2, turn % 3 == 0);
+        let old = turn % 2;
+        let new = 1 - turn % 2;
+        let crashes = turn % 3 == 0;
         let load = Load::start(regions.clusters.iter().flat_map(|it| it.addresses.clone()).collect(), turn);
         load.until_more();
         until("the workflows to be ready", PATIENCE, || {
@@ -256,7 +258,8 @@ fn cycles_under_load_end_with_identical_data_and_every_acknowledged_commit_live_
         regions.assert_identical(new);
         assert_eq!((regions.world.answer(), obligations(&regions.world.daemon)), (REGIONS[new], vec![]));
 
-        let (host, live) = (&regions.hosts[old], regions.clusters[old].sql(NOTES));
+        let host = &regions.hosts[old];
+        let live = regions.clusters[old].sql(NOTES);
         let live: BTreeSet<&str> = live.lines().collect();
         let missing: Vec<&String> =
             acknowledged.iter().filter(|note| !live.contains(note.as_str())).collect();

@@ -27,7 +27,8 @@ stages:
 
 #[track_caller]
 pub(super) fn until_protection(world: &Replicated, field: &str, expected: impl Into<Value>) -> Value {
-    let (mut view, expected) = (Value::Null, expected.into());
+    let mut view = Value::Null;
+    let expected = expected.into();
     until(&format!("`{field}` to be {expected}"), PATIENCE, || {
         view = world.daemon.get("/v1/status")["protection"][0].clone();
         view[field] == expected

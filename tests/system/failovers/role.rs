@@ -108,7 +108,8 @@ fn a_logical_subscriber_continues_without_a_gap() {
     servers[1].add_settings(&["autovacuum = off", "wal_level = logical"]);
     servers[1].start();
     use_slots(&servers);
-    let ([fra, ams], subscriber) = (&servers, Postgres::primary("subscriber"));
+    let [fra, ams] = &servers;
+    let subscriber = Postgres::primary("subscriber");
     fra.sql("CREATE PUBLICATION feed FOR TABLE orders");
     let source = format!(
         "host=127.0.0.1,127.0.0.1 port={},{} user=postgres target_session_attrs=primary",

@@ -54,8 +54,8 @@ fn every_server_of_a_region_is_rejoined_and_one_that_is_left_behind_is_reported(
     [&ams, &second].into_iter().for_each(|standby| fra.wait_for(standby));
     let hosts = [&fra, &second].map(DatabaseHost::start);
     let more = format!("agents: {{db-fra: {}, db-fra2: {}}}\n", hosts[0].entry(), hosts[1].entry());
-    let (when, stage) =
-        (ON_RETURN.replace(", {region: ams, returns: db, for: 1s}", ""), rejoin_stage("lost_commits: save"));
+    let when = ON_RETURN.replace(", {region: ams, returns: db, for: 1s}", "");
+    let stage = rejoin_stage("lost_commits: save");
     let stage = stage.replace("${activate}", "${activate}*");
     let setup = Setup { more: &more, other_workflow: Some(("rejoin", &when, &stage)), ..Setup::default() };
     let member = |server: &crate::common::postgres::Postgres| format!("{} user=pointsman", server.place());

@@ -95,7 +95,8 @@ fn patroni() {
     let us = Region::start("us", Some(&eu.addresses[0]));
     us.wait_for_standby();
     eu.sql("CREATE ROLE app LOGIN; CREATE TABLE writers (region int)");
-    let (regions, mut setup) = ([eu, us], Setup::new());
+    let regions = [eu, us];
+    let mut setup = Setup::new();
     // Only Patroni knows the leaders.
     let [eu, us] = regions.each_ref().map(|it| &it.addresses[1]);
     let servers = format!("--database eu={eu}:5432 --database us={us}:5432");
@@ -126,7 +127,8 @@ fn patroni() {
 fn sentinel() {
     let program = find("redis-server", "redis-server", &[]);
     let servers: [_; 2] = redis_servers::Server::cluster(&program, "enable-protected-configs yes");
-    let (sentinels, mut setup) = ([(); 2].map(|()| Sentinel::new(&program)), Setup::new());
+    let sentinels = [(); 2].map(|()| Sentinel::new(&program));
+    let mut setup = Setup::new();
     for (server, sentinel) in servers.iter().zip(&sentinels) {
         server.run("ACL DELUSER pointsman");
         sentinel.run("ACL DELUSER pointsman");
@@ -162,7 +164,8 @@ fn sentinel() {
 #[test]
 fn mariadb() {
     find("mariadb-backup", "mariadb-backup", &[]);
-    let (servers, mut setup) = (mysql_pair::Server::pair(&Kind::mariadb()), Setup::new());
+    let servers = mysql_pair::Server::pair(&Kind::mariadb());
+    let mut setup = Setup::new();
     let [eu, us] = &servers;
     let password = eu.password_file("points");
     setup.init(&format!(

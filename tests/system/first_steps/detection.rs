@@ -42,7 +42,8 @@ fn assert_workflow_becomes_ready(at: &Path) {
 
 #[test]
 fn postgres_must_be_one_writer_with_its_standby() {
-    let ([writer, standby], other) = (Postgres::replicated(["a", "b"]), Postgres::stranger("c"));
+    let [writer, standby] = Postgres::replicated(["a", "b"]);
+    let other = Postgres::stranger("c");
     let scratch = Scratch::new("detect");
     let refuses = |ports, login, named: &str| {
         let output = init(scratch.path(), ports, login);
@@ -70,7 +71,8 @@ fn postgres_must_be_one_writer_with_its_standby() {
 }
 
 fn mysql_is_set_up(kind: &mysql_pair::Kind, system: &str) {
-    let ([writer, replica], scratch) = (mysql_pair::Server::pair(kind), Scratch::new("detect"));
+    let [writer, replica] = mysql_pair::Server::pair(kind);
+    let scratch = Scratch::new("detect");
     let login = format!(
         "--login pointsman --password-file {} --database-ca {}",
         writer.password_file("points").display(),
@@ -98,10 +100,10 @@ fn mysql() {
 #[test]
 fn redis() {
     let program = find("redis-server", "redis-server", &[]);
-    let ([primary, replica], scratch) =
-        (redis_servers::Server::cluster(&program, ""), Scratch::new("detect"));
-    let (ports, login) =
-        ([replica.port, primary.port], format!("--password-file {}/admin", scratch.path().display()));
+    let [primary, replica] = redis_servers::Server::cluster(&program, "");
+    let scratch = Scratch::new("detect");
+    let ports = [replica.port, primary.port];
+    let login = format!("--password-file {}/admin", scratch.path().display());
     succeed(scratch.path(), "echo s3cret > admin");
     let printed = assert_found(&init(scratch.path(), ports, &login), "redis", primary.port);
     for server in [&primary, &replica] {

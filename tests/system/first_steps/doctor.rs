@@ -10,7 +10,8 @@ const INIT: &str = "pointsman init website -o json --name www.gtm.example.com --
 
 #[test]
 fn what_cannot_be_checked_does_not_pass_and_nothing_is_written() {
-    let (net, scratch) = (Net::start(2), Scratch::new("doctor"));
+    let net = Net::start(2);
+    let scratch = Scratch::new("doctor");
     net.host(0).enter();
     let at = scratch.path();
     assert_eq!(json(&succeed(at, INIT))["failing_checks"].as_array().unwrap().len(), 2);
@@ -43,7 +44,8 @@ fn what_cannot_be_checked_does_not_pass_and_nothing_is_written() {
 
 #[test]
 fn the_drill_of_a_website_works_and_random_answers_are_no_finding() {
-    let (net, scratch) = (Net::start(2), Scratch::new("doctor"));
+    let net = Net::start(2);
+    let scratch = Scratch::new("doctor");
     let [_eu, _us] = [0, 1].map(|host| WebServer::start(&net.host(host), &[(80, "")], ""));
     net.settle(0, &["10.77.0.9"]);
     net.host(0).enter();

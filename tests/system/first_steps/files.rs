@@ -49,7 +49,8 @@ fn every_other_database_is_valid_and_passes_its_scenarios() {
 
 #[test]
 fn the_shipped_example_is_what_init_writes() {
-    let (scratch, shipped) = (Scratch::new("init"), repository().join("config/two-data-centres"));
+    let scratch = Scratch::new("init");
+    let shipped = repository().join("config/two-data-centres");
     succeed(
         scratch.path(),
         &format!(
@@ -111,7 +112,8 @@ fn bad_options_are_named_and_leave_no_file() {
 #[test]
 fn no_file_is_overwritten_and_the_password_is_private() {
     let scratch = Scratch::new("init");
-    let (at, init) = (scratch.path(), format!("umask 0; pointsman init {DATABASE} postgres {COMMON} {ONE}"));
+    let at = scratch.path();
+    let init = format!("umask 0; pointsman init {DATABASE} postgres {COMMON} {ONE}");
     succeed(at, "echo mine > db.password");
     assert_eq!(run(at, &init).code, Some(1));
     assert_eq!(succeed(at, "ls; cat *; rm *; ln -s elsewhere failover.yaml").out, "db.password\nmine\n");
@@ -222,8 +224,8 @@ fn etcd_forms_a_cluster_from_the_printed_settings() {
     let printed = json(&succeed(scratch.path(), &line));
     let (common, members) = printed["steps"][0]["settings"].as_str().unwrap().split_once("\n\n").unwrap();
     let _members = Vec::from_iter(members.split("\n\n").enumerate().map(|(number, own)| {
-        let (mut etcd, data) =
-            (Command::new(find("etcd", "etcd-server", &[])), scratch.path().join(number.to_string()));
+        let mut etcd = Command::new(find("etcd", "etcd-server", &[]));
+        let data = scratch.path().join(number.to_string());
         etcd.envs(common.lines().chain(own.lines()).filter_map(|line| line.split_once('=')));
         Program::start(etcd.env("ETCD_DATA_DIR", &data), "etcd", &data.with_extension("log"))
     }));

@@ -48,7 +48,8 @@ impl World {
         for (program, package) in [("nsd", "nsd"), ("unbound", "unbound"), ("dig", "bind9-dnsutils")] {
             find(program, package, &["/usr/sbin"]);
         }
-        let (net, scratch) = (Net::start(HOSTS.len()), Scratch::new("first-steps"));
+        let net = Net::start(HOSTS.len());
+        let scratch = Scratch::new("first-steps");
         let writer = Postgres::primary_on("eu", &net.host(0));
         writer
             .sql("DROP OWNED BY pointsman; DROP ROLE pointsman; INSERT INTO orders (note) VALUES ('before')");
@@ -145,8 +146,8 @@ impl World {
 
     /// Makes the parent zone serve these records.
     pub fn publish(&mut self, records: &str) {
-        let (parent, serial) =
-            (self.directory("parent"), pointsman_base::stable_hash(records.as_bytes()) as u32 >> 1);
+        let parent = self.directory("parent");
+        let serial = pointsman_base::stable_hash(records.as_bytes()) as u32 >> 1;
         fs::write(
             parent.join("zone"),
             format!("$TTL 60\n@ SOA ns host {serial} 60 60 60 1\n@ NS ns\nns A 10.77.0.4\n{records}\n"),
@@ -205,7 +206,8 @@ impl World {
         line: &str,
         fits: impl Fn(&CommandOutput) -> bool,
     ) -> CommandOutput {
-        let (start, mut output) = (crate::common::now(), None);
+        let start = crate::common::now();
+        let mut output = None;
         until(line, 4 * PATIENCE, || {
             fits(output.insert(self.run(site, line))) || crate::common::now() - start > 2 * PATIENCE
         });

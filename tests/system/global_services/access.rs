@@ -45,7 +45,8 @@ fn a_failing_kind_affects_only_the_objects_that_use_it() {
 fn a_route_in_an_alpha_version_is_answered_with_its_public_address() {
     let [eu, us] = [EU, US].map(Mock::start);
     eu.state().faults = vec![("/v1/tcproutes", 404)];
-    let (metadata, parent) = (json!({"namespace": "shop", "name": "web"}), json!({"name": "web"}));
+    let metadata = json!({"namespace": "shop", "name": "web"});
+    let parent = json!({"name": "web"});
     let status =
         json!({"parents": [{"parentRef": parent, "conditions": [{"type": "Accepted", "status": "True"}]}]});
     eu.put("tcproutes", json!({"metadata": metadata, "spec": {"parentRefs": [parent]}, "status": status}));

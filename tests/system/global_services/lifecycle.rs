@@ -31,7 +31,8 @@ fn a_server_that_refuses_or_has_lost_its_objects_changes_no_answer() {
     assert_eq!(daemon.log().matches("kubernetes.applied").count(), compiled);
     until_saved(&daemon, "\"is_ready\":false");
 
-    (eu.state().refusal, us.state().refusal) = (Some(403), Some(404));
+    eu.state().refusal = Some(403);
+    us.state().refusal = Some(404);
     daemon.kill();
     daemon.start();
     assert_eq!(answer(&daemon, "n0"), US);
@@ -41,7 +42,8 @@ fn a_server_that_refuses_or_has_lost_its_objects_changes_no_answer() {
     assert!(daemon.cli(&["reload"]).succeeded());
     assert_eq!(answer(&daemon, "n0"), US);
 
-    (eu.state().refusal, us.state().refusal) = (None, None);
+    eu.state().refusal = None;
+    us.state().refusal = None;
     until("the watch", PATIENCE, || {
         daemon.metric("pointsman_kubernetes_watch_up{region=\"us\"}") == Some(1.0)
     });

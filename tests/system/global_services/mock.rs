@@ -45,7 +45,8 @@ pub fn slice(is_ready: bool) -> Value {
 impl Mock {
     /// A cluster with the objects `n0` to `n11`.
     pub fn start(address: &str) -> Self {
-        let (listener, scratch) = (TcpListener::bind("127.0.0.1:0").unwrap(), Scratch::new("api"));
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let scratch = Scratch::new("api");
         let status = json!({"loadBalancer": {"ingress": [{"ip": address}]}});
         let service = json!({"metadata": {"namespace": "shop", "name": "web"}, "status": status});
         let mut objects = vec![("services", service), ("endpointslices", slice(true))];
@@ -81,7 +82,8 @@ impl Mock {
     }
 
     pub fn delete(&self, name: &str) {
-        let (mut state, mut object) = (self.state(), object(name));
+        let mut state = self.state();
+        let mut object = object(name);
         state.objects.retain(|(_, old)| old["metadata"]["name"] != name);
         object["metadata"]["resourceVersion"] = json!("2");
         state.events.push(("globalservices", json!({"type": "DELETED", "object": object})));
@@ -101,7 +103,8 @@ fn serve(mut stream: TcpStream, state: &Mutex<State>) {
     let Some(request) = lines.next() else { return };
     let head = lines.fold(request.clone(), |head, line| head + &line);
     let (path, query) = request.split(' ').nth(1).unwrap().split_once('?').unwrap_or_default();
-    let (resource, mut state) = (path.rsplit('/').next().unwrap(), state.lock().unwrap());
+    let resource = path.rsplit('/').next().unwrap();
+    let mut state = state.lock().unwrap();
     state.requests.push(request.clone());
     let fault = state.faults.iter().find(|(text, _)| head.contains(text)).map(|(_, status)| *status);
     let is_installed = !path.contains("gateway") || state.objects.iter().any(|(of, _)| *of == resource);

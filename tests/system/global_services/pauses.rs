@@ -76,13 +76,15 @@ fn a_successor_keeps_objects_that_arrived_while_it_started() {
     let older = fs::read(&file).unwrap();
 
     make_pipe(&file);
-    let (config, control) = (daemon.config(), daemon.control().display().to_string());
+    let config = daemon.config();
+    let control = daemon.control().display().to_string();
     let upgrade = std::thread::spawn(move || pointsman(&config, &["upgrade", "--control", &control]));
     let mut start = stop_reader(&file);
     eu.put("globalservices", object("late"));
     until_saved(&daemon, "late.apps");
     // The successor cannot learn of the object from a cluster.
-    (eu.state().refusal, us.state().refusal) = (Some(503), Some(503));
+    eu.state().refusal = Some(503);
+    us.state().refusal = Some(503);
     start.write_all(&older).unwrap();
     drop(start);
 

@@ -18,7 +18,9 @@ const RBAC: &str = include_str!("../../../deploy/kubernetes-watch-rbac.yaml");
 
 /// The clusters of `eu` and `us`, each with a kubeconfig for Pointsman.
 fn clusters() -> [(Kubernetes, PathBuf); 2] {
-    let (helm, eu, us) = (Helm::find(), cluster(EU), cluster(US));
+    let helm = Helm::find();
+    let eu = cluster(EU);
+    let us = cluster(US);
     let admin = eu.admin();
     let install =
         ["install", "pointsman", "--create-namespace", "-n", "dns", "--kubeconfig", admin.to_str().unwrap()];
@@ -219,8 +221,8 @@ fn routes_follow_the_real_gateway_api() {
         ("tls", "TLSRoute", "Gateway"),
     ];
     for (name, kind, parent) in routes {
-        let (parent, rules) =
-            (json!({"kind": parent, "name": "web"}), json!([{"backendRefs": [{"name": "web", "port": 80}]}]));
+        let parent = json!({"kind": parent, "name": "web"});
+        let rules = json!([{"backendRefs": [{"name": "web", "port": 80}]}]);
         let entry = json!({"parentRef": parent, "controllerName": "example.com/it", "conditions": accepted});
         create(
             kind,

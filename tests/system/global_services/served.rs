@@ -13,8 +13,8 @@ use crate::common::{find, until};
 fn files_dials_and_signatures_work_with_objects() {
     let [eu, us] = [EU, US].map(Mock::start);
     let (daemon, _up) = start("objects-files", [&eu.kubeconfig(), &us.kubeconfig()], ", dnssec: {}");
-    let (path, config) =
-        (daemon.config().display().to_string(), std::fs::read_to_string(daemon.config()).unwrap());
+    let path = daemon.config().display().to_string();
+    let config = std::fs::read_to_string(daemon.config()).unwrap();
     let write = |text: &str| std::fs::write(&path, text).unwrap();
     let succeeds = |arguments: &[&str]| {
         let printed = daemon.cli(arguments);
@@ -31,7 +31,8 @@ fn files_dials_and_signatures_work_with_objects() {
     us.put("globalservices", other);
     until_status_says(&daemon, "differ between clusters");
     let dig = find("dig", "bind9-dnsutils", &[]);
-    let (server, port) = (format!("@{}", daemon.dns().ip()), daemon.dns().port().to_string());
+    let server = format!("@{}", daemon.dns().ip());
+    let port = daemon.dns().port().to_string();
     let arguments = [&server, "-p", &port, "+dnssec", "+short", "a.apps.gtm.example.com"];
     let output = Command::new(dig).args(arguments).output().unwrap();
     assert!(String::from_utf8_lossy(&output.stdout).contains("\nA 13 "), "{output:?}");
@@ -95,7 +96,8 @@ fn objects_are_counted_transferred_and_forgotten() {
         prepare("objects-churn", [&eu.kubeconfig(), &us.kubeconfig()], zone, "dns: {count_answers: {}}\n");
     daemon.start();
     let transfer = || {
-        let (server, port) = (format!("@{}", daemon.dns().ip()), daemon.dns().port().to_string());
+        let server = format!("@{}", daemon.dns().ip());
+        let port = daemon.dns().port().to_string();
         let output = Command::new(&dig).args([&server, "-p", &port, "gtm.example.com", "AXFR"]).output();
         String::from_utf8(output.unwrap().stdout).unwrap()
     };

@@ -63,7 +63,8 @@ fn tutorial() {
     let ports = ports.each_ref().map(|(from, to)| (*from, to.as_str()));
     let mut reader = Reader::open("start/tutorial.md", home.path(), &ports);
     let save = |name, text: &str| fs::write(home.path().join("pointsman-tutorial").join(name), text).unwrap();
-    let ([config, workflow, addition], [zone]) = (reader.blocks("yaml"), reader.blocks("zone"));
+    let [config, workflow, addition] = reader.blocks("yaml");
+    let [zone] = reader.blocks("zone");
     let config = format!("dns: {{resolvers: [\"127.0.0.1:9\"]}}\n{config}");
 
     reader.skip("make dist && sudo make install");
@@ -221,7 +222,8 @@ fn fail_over_postgresql_and_fail_back() {
         ("'…'", "'points'"),
     ];
     let mut reader = Reader::open("how-to/fail-over-postgresql.md", site.daemon.directory(), &replacements);
-    let ([statements, heartbeat, _rewind], [settings]) = (reader.blocks("sql"), reader.blocks("ini"));
+    let [statements, heartbeat, _rewind] = reader.blocks("sql");
+    let [settings] = reader.blocks("ini");
     grant_privileges(&eu, &statements);
     eu.sql(&heartbeat);
     for server in [&mut eu, &mut us] {

@@ -135,7 +135,8 @@ impl Reader {
     fn execute(&mut self, command: &str) -> (u8, String) {
         let [output, code] = ["output", "code"].map(|name| self.scratch.path().join(name));
         std::fs::write(&code, "").unwrap();
-        let (to, status) = (output.display(), code.display());
+        let to = output.display();
+        let status = code.display();
         // Background jobs keep the previous file open, so each command gets a new one.
         let line = format!("rm -f {to}; {{ {command}\n}} </dev/null >{to} 2>&1; echo $? >{status}; cat {to}");
         writeln!(self.input, "{line}").unwrap();

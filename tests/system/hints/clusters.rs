@@ -71,7 +71,8 @@ fn elections_flip_nothing() {
 
 /// Only the daemon with `hold_connection: true` notices that the server has died.
 fn holds_a_session_only_if_asked(system: &str, member: String, keys: &str, kill: impl FnOnce()) {
-    let (members, keys) = ([member], format!("{keys}, time_to_truth: 1s"));
+    let members = [member];
+    let keys = format!("{keys}, time_to_truth: 1s");
     let asked = watching(system, &members, &format!("{keys}, hold_connection: true"));
     let usual = watching(system, &members, &keys);
     until_held(&asked, 1);
@@ -86,8 +87,8 @@ fn holds_a_session_only_if_asked(system: &str, member: String, keys: &str, kill:
 fn postgresql_sessions_are_held_only_if_asked() {
     let mut server = Postgres::primary("hints");
     let SecretRef::File(password) = server.password("points", "points") else { panic!("not a file") };
-    let (member, keys) =
-        (format!("{} user=pointsman", server.place()), format!("password: {{file: {}}}", password.display()));
+    let member = format!("{} user=pointsman", server.place());
+    let keys = format!("password: {{file: {}}}", password.display());
     holds_a_session_only_if_asked("postgres", member, &keys, || server.kill());
 }
 

@@ -28,10 +28,12 @@ struct Patient {
 
 impl Patient {
     async fn start(answer: &'static str, workers: usize, idle: Duration) -> Self {
-        let (open, workers) = (Arc::new(AtomicUsize::new(0)), Arc::new(Semaphore::new(workers)));
+        let open = Arc::new(AtomicUsize::new(0));
+        let workers = Arc::new(Semaphore::new(workers));
         let counted = Arc::clone(&open);
         let server = Server::start(move |mut stream: TcpStream| {
-            let (open, workers) = (Arc::clone(&counted), Arc::clone(&workers));
+            let open = Arc::clone(&counted);
+            let workers = Arc::clone(&workers);
             async move {
                 open.fetch_add(1, Ordering::SeqCst);
                 let _worker = workers.acquire().await;
@@ -124,7 +126,8 @@ async fn no_connection_stays_open_without_a_complete_answer_and_consent() {
         (OK, "fall: 2"),
         (OK, "headers: {Connection: close}"),
     ];
-    let (mut targets, mut checks) = (Vec::new(), Vec::new());
+    let mut targets = Vec::new();
+    let mut checks = Vec::new();
     for (answer, keys) in cases {
         let target = Patient::start(answer, 9, Duration::MAX).await;
         checks.push(target.check(keys));

@@ -8,7 +8,8 @@ use crate::common::until;
 #[tokio::test(flavor = "multi_thread")]
 async fn other_sites_probe_at_once_and_decide_by_their_own_results() {
     let etcd = Etcd::start(1);
-    let (dies, stays) = (Server::saying(b"").await, Server::saying(b"").await);
+    let dies = Server::saying(b"").await;
+    let stays = Server::saying(b"").await;
     let site = |name: &str, server: &Server, interval: &str| {
         daemon(&format!(
             "site: {{name: {name}}}\nsites: [ams1, fra1, nyc1]\nstore: {{etcd: {{endpoints: {:?}}}}}\n\

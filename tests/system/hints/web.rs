@@ -97,7 +97,8 @@ fn graceful_reloads_flip_nothing_and_cause_a_bounded_number_of_probes() {
 
 #[test]
 fn a_rolling_restart_flips_nothing() {
-    let (one, other) = (plain(), plain());
+    let one = plain();
+    let other = plain();
     let mut servers = [one, other];
     let mut checks = String::new();
     for (_, port) in &servers {

@@ -39,7 +39,8 @@ fn causes(daemon: &Daemon, at: Timestamp) -> Vec<Topic> {
 fn agrees_with_real_queries_across_flips_a_dial_a_reload_and_restarts() {
     let before_start = moment();
     let mut site = start("explain-at");
-    let (began, began_at) = (now(), Clock.now().wall);
+    let began = now();
+    let began_at = Clock.now().wall;
     let client = Client::start(site.address("dns"), &[WWW, BLOG]);
     let serves = |last: u8| {
         let is_served =

@@ -14,7 +14,10 @@ fn measured_shares_stand_next_to_the_intended_ones() {
         service("uncounted", ["eu-west", "us-east"], "")
     );
     let daemon = start("page-answers", &TWO, &rest, &[]);
-    let in_eu = (0..100).filter(|_| daemon.addresses("www.gtm.example.com") == ["192.0.2.1"]).count();
+    let in_eu = (0..100)
+        .map(|_| daemon.addresses("www.gtm.example.com"))
+        .filter(|addresses| *addresses == ["192.0.2.1"])
+        .count();
     for (page, name) in [("#/services/www", "service"), ("#/regions/eu-west", "region")] {
         for (size, screen) in [(DESKTOP, "desktop"), (PHONE, "phone")] {
             browser.resize(size);

@@ -21,8 +21,8 @@ const FETCHES: usize = 4;
 /// Starts a region that answers after a delay. Returns its URL and its count of requests.
 fn region(delay: Duration) -> (String, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (url, requests) =
-        (format!("http://{}/ping", listener.local_addr().unwrap()), Arc::<AtomicUsize>::default());
+    let url = format!("http://{}/ping", listener.local_addr().unwrap());
+    let requests = Arc::<AtomicUsize>::default();
     let counted = Arc::clone(&requests);
     thread::spawn(move || {
         for stream in listener.incoming().take(100).flatten() {
@@ -65,8 +65,10 @@ fn a_browser_s_measurements_move_its_network() {
     daemon.start();
     assert_eq!(daemon.addresses(NAME), [EU]);
 
-    let (home, port) = (daemon.directory().to_str().unwrap(), ports::free());
-    let ((eu, eu_requests), (us, _)) = (region(Duration::from_millis(250)), region(Duration::ZERO));
+    let home = daemon.directory().to_str().unwrap();
+    let port = ports::free();
+    let (eu, eu_requests) = region(Duration::from_millis(250));
+    let (us, _) = region(Duration::ZERO);
     fs::copy(repository().join("config/beacon/beacon.js"), format!("{home}/beacon.js")).unwrap();
     for (page, settings) in [
         ("always", "data-sample=1 data-rest-hours=0"),

@@ -173,7 +173,8 @@ impl Browser {
     /// Returns false, and clicks nothing, if a refresh has moved the element away from the pointer.
     #[track_caller]
     fn try_to_tap(&mut self, selector: &str, text: &str) -> bool {
-        let (selector, text) = (json!(selector), json!(text));
+        let selector = json!(selector);
+        let text = json!(text);
         self.wait_until(&format!(
             "[...document.querySelectorAll({selector})].some((element) => {{
                 if (element.disabled || !element.textContent.includes({text})) return false;

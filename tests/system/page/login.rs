@@ -121,7 +121,8 @@ fn a_client_certificate_signs_in_without_a_form() {
     let site = Site::start("page-certificate", &[("alice", OPERATOR)], "");
     site.add_credential("card: {person: carol, certificate_name: carol.test, roles: [alice]}");
     site.daemon.run(&["reload"]);
-    let (pem, relay) = (issue(&site.ca, &["carol.test"], 2090), TcpListener::bind("127.0.0.1:0").unwrap());
+    let pem = issue(&site.ca, &["carol.test"], 2090);
+    let relay = TcpListener::bind("127.0.0.1:0").unwrap();
     relay.set_nonblocking(true).unwrap();
     let url = format!("http://{}/#/regions/eu", relay.local_addr().unwrap());
     let visit = std::thread::spawn(move || {

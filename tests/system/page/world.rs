@@ -47,9 +47,10 @@ pub fn start(name: &str, regions: &[Region], rest: &str, files: &[(&str, &str)])
 
 /// Sends the result of a region's check.
 pub fn report(daemon: &Daemon, region: &str, status: &str, reason: &str) {
-    let (address, path) = (daemon.http.unwrap().to_string(), format!("/v1/push/{region}"));
-    let (header, body) =
-        (format!("authorization: Bearer {TOKEN}\r\n"), json!({"status": status, "reason": reason}));
+    let address = daemon.http.unwrap().to_string();
+    let path = format!("/v1/push/{region}");
+    let header = format!("authorization: Bearer {TOKEN}\r\n");
+    let body = json!({"status": status, "reason": reason});
     until("the report to be accepted", PATIENCE, || {
         http::request(&address, "POST", &path, &header, &body.to_string()).is_some_and(|(code, _)| code < 300)
     });

@@ -109,7 +109,8 @@ services:{}
     site.write("move.yaml", &format!("stages:\n  {others}\n  {DIAL}\n"));
     site.start();
     site.fail("fra");
-    let (dns, mut seen) = (site.daemon.dns(), Vec::new());
+    let dns = site.daemon.dns();
+    let mut seen = Vec::new();
     until("the workflow to start", PATIENCE, || {
         let has_started = !site.daemon.executions().is_empty();
         seen.push(ttl(dns));

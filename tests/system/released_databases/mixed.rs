@@ -53,7 +53,8 @@ fn approve_and_fence(world: &Replicated, fra: &mut Postgres, ams: &Postgres) {
 
 fn promote_through_an_agent(daemon: &Path, agent: &Path) {
     let [mut fra, ams] = postgres(&[]);
-    let (scratch, address) = (Scratch::new("agent"), format!("127.0.0.1:{}", ports::free()));
+    let scratch = Scratch::new("agent");
+    let address = format!("127.0.0.1:{}", ports::free());
     let token = scratch.path().join("token");
     std::fs::write(&token, "hunter2\n").unwrap();
     let mut command = command_of(agent);

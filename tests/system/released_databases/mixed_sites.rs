@@ -38,10 +38,12 @@ impl World {
     /// The first site runs the program `leader` and leads. Both others run `followers`, so every majority needs a vote
     /// of that program. `option`: a further key of the cluster.
     fn start(leader: &Path, followers: &Path, option: &str) -> Self {
-        let ([fra, ams], etcd) = (postgres(&[]), Etcd::start(1));
+        let [fra, ams] = postgres(&[]);
+        let etcd = Etcd::start(1);
         let _runtime = runtime().enter();
         let web = Shop::start_on(&Host::here());
-        let (endpoints, check) = (etcd.urls(), web.url("/healthz"));
+        let endpoints = etcd.urls();
+        let check = web.url("/healthz");
         let [in_fra, in_ams] = [&fra, &ams].map(|server| format!("[{} user=pointsman]", server.place()));
         let sites = ["lon1", "nyc1", "sin1"].map(|name| {
             let text = format!(

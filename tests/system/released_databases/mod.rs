@@ -56,7 +56,8 @@ fn run(command: &mut Command) {
 fn pair(address: &str, port: u16) -> [Postgres; 2] {
     let relocate = |server: &mut Postgres, port| {
         server.add_settings(&[&format!("listen_addresses = '{address}'"), &format!("port = {port}")]);
-        (server.host.address, server.port) = (address.to_owned(), port);
+        server.host.address = address.to_owned();
+        server.port = port;
         server.start();
     };
     let mut primary = Postgres::primary("primary");

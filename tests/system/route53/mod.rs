@@ -165,10 +165,14 @@ async fn gated(moto: &Moto) -> (Server, watch::Sender<Gate>, Arc<AtomicUsize>, A
     let gate = watch::Sender::new(Gate::Open);
     let (held, passed): (Arc<AtomicUsize>, Arc<AtomicUsize>) = Default::default();
     let address = moto.endpoint.trim_start_matches("http://").to_owned();
-    let (now, count, through) = (gate.subscribe(), Arc::clone(&held), Arc::clone(&passed));
+    let now = gate.subscribe();
+    let count = Arc::clone(&held);
+    let through = Arc::clone(&passed);
     let server = Server::start(move |mut client: TcpStream| {
-        let (address, gate, held, passed) =
-            (address.clone(), *now.borrow(), Arc::clone(&count), Arc::clone(&through));
+        let address = address.clone();
+        let gate = *now.borrow();
+        let held = Arc::clone(&count);
+        let passed = Arc::clone(&through);
         async move {
             let request = whole_request(&mut client).await;
             // The daemon's automatic readiness test sends changes that are meant to be refused; these do not count.
@@ -200,7 +204,8 @@ async fn gated(moto: &Moto) -> (Server, watch::Sender<Gate>, Arc<AtomicUsize>, A
 async fn a_workflow_changes_the_zone_once() {
     let moto = Moto::start();
     let (server, gate, held, passed) = gated(&moto).await;
-    let (eu, us) = (Shop::start().await, Shop::start().await);
+    let eu = Shop::start().await;
+    let us = Shop::start().await;
     let mut daemon = Daemon::prepare("route53");
     daemon.write("id", &moto.changes[0]);
     daemon.write("key", &moto.changes[1]);

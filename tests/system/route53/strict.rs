@@ -76,11 +76,13 @@ impl Zone {
             self.sets.push(other);
         }
         // An UPSERT counts twice against both limits.
-        let (mut records, mut characters) = (0, 0);
+        let mut records = 0;
+        let mut characters = 0;
         for change in batch.split("<Change>").skip(1) {
             let factor = if part(change, "Action") == "UPSERT" { 2 } else { 1 };
             for record in change.split("<ResourceRecord>").skip(1) {
-                (records, characters) = (records + factor, characters + factor * part(record, "Value").len());
+                records = records + factor;
+                characters = characters + factor * part(record, "Value").len();
             }
         }
         if records > 1000 || characters > 32_000 {
@@ -88,7 +90,8 @@ impl Zone {
         }
         let mut sets = self.sets.clone();
         for change in batch.split("<Change>").skip(1) {
-            let (action, set) = (part(change, "Action"), part(change, "ResourceRecordSet"));
+            let action = part(change, "Action");
+            let set = part(change, "ResourceRecordSet");
             let set = format!("<ResourceRecordSet>{set}</ResourceRecordSet>");
             let same = sets.iter().position(|other| place_of(other) == place_of(&set));
             match (action, same) {

@@ -36,7 +36,8 @@ impl Stream {
 
     /// `None` at the end of the stream.
     pub fn event(&mut self) -> Option<Event> {
-        let (kind, id) = (self.field("event: ")?, self.field("id: ")?);
+        let kind = self.field("event: ")?;
+        let id = self.field("id: ")?;
         let data: Value = serde_json::from_str(&self.field("data: ")?).unwrap();
         Some(Event { kind, id, services: data["services"].clone() })
     }

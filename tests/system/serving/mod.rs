@@ -40,7 +40,8 @@ pub fn get(listener: SocketAddr, path: &str) -> (u16, Value) {
 
 /// Sends a text, and reads until the listener closes the connection.
 fn exchange(listener: SocketAddr, text: &str) -> String {
-    let (mut stream, mut reply) = (TcpStream::connect(listener).unwrap(), Vec::new());
+    let mut stream = TcpStream::connect(listener).unwrap();
+    let mut reply = Vec::new();
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
     let _ = stream.write_all(text.as_bytes());
     let end = stream.read_to_end(&mut reply);

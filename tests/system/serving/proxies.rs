@@ -65,7 +65,7 @@ fn haproxy_follows_dials_without_an_error_and_outlives_the_daemon() {
         },
     );
     assert_eq!(failures(&requests), [""; 0]);
-    let in_us = (0..200).filter(|_| proxy.get("/who").unwrap() == "us").count();
+    let in_us = (0..200).map(|_| proxy.get("/who").unwrap()).filter(|region| region == "us").count();
     assert!((45..=75).contains(&in_us), "{in_us}");
     site.daemon.order(&DRAIN);
     until_weights(&proxy, ["0", "100"]);
@@ -116,7 +116,8 @@ fn haproxy_keeps_connections_in_a_drain_and_closes_them_in_a_failure() {
 
 fn resolving_proxies_follow(outage: Duration) {
     let (mut site, _servers, [address, _]) = with_servers();
-    let (dns, port) = (site.address("dns"), address.port());
+    let dns = site.address("dns");
+    let port = address.port();
     let proxies = [Proxy::with_resolvers(dns, port, |it| it), Proxy::nginx(dns, port)];
     let [haproxy, nginx] = &proxies;
     let until_both = |region| [haproxy, nginx].into_iter().for_each(|proxy| until_only(proxy, region));

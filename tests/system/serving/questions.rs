@@ -99,7 +99,8 @@ fn oversized_and_unfinished_requests_are_refused_and_keep_nobody_out() {
     let _silent: Vec<_> =
         (0..400).flat_map(|_| [http, agent]).map(|it| TcpStream::connect(it).unwrap()).collect();
     assert_eq!((ask(&site, "shop/eu-west").as_str(), site.answer()), (SERVING, "eu-west"));
-    let (start, padding) = ("GET /v1/serving/shop/eu-west HTTP/1.1\r\nx: x", " ".repeat(40_000));
+    let start = "GET /v1/serving/shop/eu-west HTTP/1.1\r\nx: x";
+    let padding = " ".repeat(40_000);
     for request in [format!("{start}{padding}\r\n\r\n"), start.to_owned()] {
         assert!(!exchange(http, &request).contains("200 OK"));
     }
@@ -123,7 +124,8 @@ fn the_weights_of_many_addresses_add_up_to_the_dial() {
     };
     for share in [1, 5, 25, 50, 99] {
         site.daemon.order(&["dial", "web", &format!("eu-west={}", 100 - share), &format!("us-east={share}")]);
-        let (west, east) = (weight("eu-west", &eu), weight("us-east", &us));
+        let west = weight("eu-west", &eu);
+        let east = weight("us-east", &us);
         assert!((100.0 * east / (west + east) - f64::from(share)).abs() < 0.5, "{share}: {west} and {east}");
     }
 }

@@ -33,9 +33,11 @@ impl Link {
         let server: SocketAddr = url.trim_start_matches("http://").parse().unwrap();
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();
-        let (address, listener) = (listener.local_addr().unwrap(), TcpListener::from_std(listener).unwrap());
+        let address = listener.local_addr().unwrap();
+        let listener = TcpListener::from_std(listener).unwrap();
         let state = watch::Sender::new(LinkState::Open);
-        let (mut task, shared) = (JoinSet::new(), state.clone());
+        let mut task = JoinSet::new();
+        let shared = state.clone();
         task.spawn(async move {
             let mut relays = JoinSet::new();
             while let Ok((client, _)) = listener.accept().await {
@@ -67,13 +69,14 @@ async fn relay(
     let mut server = TcpStream::connect(server).await?;
     client.set_nodelay(true)?;
     server.set_nodelay(true)?;
-    let ((mut from_client, mut to_client), (mut from_server, mut to_server)) =
-        (client.split(), server.split());
+    let (mut from_client, mut to_client) = client.split();
+    let (mut from_server, mut to_server) = server.split();
     let answers = async {
         let mut buffer = vec![0; 1 << 16];
         loop {
             let length = from_server.read(&mut buffer).await?;
-            let (chunk, present) = (&buffer[..length], *state.borrow());
+            let chunk = &buffer[..length];
+            let present = *state.borrow();
             if let LinkState::CutBefore(text) = present
                 && let Some(position) = chunk.windows(text.len()).position(|window| window == text.as_bytes())
             {

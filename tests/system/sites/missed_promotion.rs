@@ -8,7 +8,8 @@ use crate::common::until;
 async fn its_command_restores_the_answers_that_it_has_withdrawn() {
     let world = World::apart("sites-missed", PROMOTE);
     let cut = if world.leader() == Some(4) { 3 } else { 4 };
-    let (connected, isolated) = (&world.sites[0], &world.sites[cut]);
+    let connected = &world.sites[0];
+    let isolated = &world.sites[cut];
     (0..MEMBERS).for_each(|member| world.net().cut(cut, member));
     until("readiness to name the site", PATIENCE, || {
         connected.cli(&["workflow", "ready"]).out.contains(&format!("after a move: {}", SITES[cut]))

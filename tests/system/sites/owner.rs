@@ -89,7 +89,8 @@ fn moves_once(loss: Loss, moment: Moment) -> bool {
         Moment::Record(count) => records(&journal()) >= count,
         Moment::Promotion => world.databases()[1].times_promoted() > 0,
     };
-    let (began, mut ended) = (now(), false);
+    let began = now();
+    let mut ended = false;
     // The next record is a few milliseconds away.
     while !has_come() && !ended {
         assert!(now() - began < PATIENCE, "the workflow does not come to {moment:?}");

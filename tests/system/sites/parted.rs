@@ -67,7 +67,9 @@ async fn sites_survive_a_sample_of_link_cuts() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: part of `make test-long`"]
 async fn sites_survive_every_link_cut() {
-    let (cases, next, results) = (cases(), AtomicUsize::new(0), Mutex::new(Vec::new()));
+    let cases = cases();
+    let next = AtomicUsize::new(0);
+    let results = Mutex::new(Vec::new());
     let runtime = Handle::current();
     let work = || {
         let _runtime = runtime.enter();

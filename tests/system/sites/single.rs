@@ -34,7 +34,8 @@ async fn going_back_keeps_updates_orders_and_history() {
     trio.until_succeeded(2);
     trio.sites[LAST].start();
     trio.add(0, "shared");
-    let (executions, mut serial_before) = (trio.sites[LAST].executions(), serial(&trio.sites[LAST]));
+    let executions = trio.sites[LAST].executions();
+    let mut serial_before = serial(&trio.sites[LAST]);
     trio.links[LAST].set(LinkState::Cut);
     until("the site to be alone", PATIENCE, || !is_store_healthy(&trio.sites[LAST]));
     trio.order(LAST, "dial www us=100 --expires 1h");
@@ -105,7 +106,8 @@ async fn going_back_continues_an_open_execution_and_repeats_no_stage() {
 
 #[test]
 fn going_back_keeps_obligations_and_is_armed_only_with_a_current_copy() {
-    let (etcd, [mut fra, ams]) = (Etcd::start(1), postgres(&[]));
+    let etcd = Etcd::start(1);
+    let [mut fra, ams] = postgres(&[]);
     let store = format!("store: {{embedded: {{path: state}}, etcd: {{endpoints: [{:?}]}}}}\n", etcd.url(0));
     let setup = Setup {
         options: "unreachable_writer: promote",
@@ -175,7 +177,8 @@ async fn a_stale_copy_does_not_replace_what_the_first_release_did_alone() {
 /// Sites of the first release that have accepted an update, run a workflow and been dissolved; and that release's
 /// binary.
 fn shared_by_the_first_release() -> (std::path::PathBuf, Trio) {
-    let (old, mut trio) = (first_release(), Trio::prepare());
+    let old = first_release();
+    let mut trio = Trio::prepare();
     trio.start_all_by(|| command_of(&old));
     trio.add(0, "shared");
     trio.order(0, "workflow run move --from eu --to us");

@@ -79,8 +79,10 @@ impl Trio {
 
     /// Writes the default files of a site to a daemon's directory.
     pub fn write_files(&self, site: usize, daemon: &Daemon) {
-        let (name, store) = (NAMES[site], self.store_line(site));
-        let (eu, us) = (self.eu.url("/healthz"), self.us.url("/healthz"));
+        let name = NAMES[site];
+        let store = self.store_line(site);
+        let eu = self.eu.url("/healthz");
+        let us = self.us.url("/healthz");
         let regions =
             format!("policy: {{failover: [eu, us]}}, answers: {{eu: {{a: [{EU}]}}, us: {{a: [{US}]}}}}");
         let text = format!(

@@ -72,10 +72,12 @@ async fn an_answered_update_is_served_everywhere_and_writes_only_its_sets() {
 async fn an_update_waits_for_a_connected_site_until_its_lease_has_ended() {
     let trio = Trio::running();
     let leader = trio.leader().unwrap();
-    let (slow, is_resumed) = (&trio.sites[(leader + 1) % 3], AtomicBool::new(false));
+    let slow = &trio.sites[(leader + 1) % 3];
+    let is_resumed = AtomicBool::new(false);
     slow.pause();
     std::thread::scope(|scope| {
-        let (mut client, is_resumed) = (client(&trio.sites[leader]), &is_resumed);
+        let mut client = client(&trio.sites[leader]);
+        let is_resumed = &is_resumed;
         let answered = scope.spawn(move || {
             let code = client.send(&adding(["late".to_owned()]));
             (code, is_resumed.load(Ordering::SeqCst))
@@ -99,7 +101,8 @@ async fn an_update_that_a_leader_accepted_is_answered_when_its_term_ends() {
     trio.edit_all("lease: 2s", "lease: 60s");
     trio.start_all();
     let leader = trio.leader().unwrap();
-    let (slow, asked) = (&trio.sites[(leader + 1) % 3], &trio.sites[(leader + 2) % 3]);
+    let slow = &trio.sites[(leader + 1) % 3];
+    let asked = &trio.sites[(leader + 2) % 3];
     slow.pause();
     let mut client = client(asked);
     let answered = std::thread::spawn(move || client.try_send(&adding(["open".to_owned()])));
@@ -118,7 +121,8 @@ async fn an_update_that_a_leader_accepted_is_answered_when_its_term_ends() {
 async fn updates_stay_atomic_when_the_leader_dies() {
     let mut trio = Trio::running();
     let leader = trio.leader().unwrap();
-    let (other, mut client) = ((leader + 1) % 3, client(&trio.sites[(leader + 1) % 3]));
+    let other = (leader + 1) % 3;
+    let mut client = client(&trio.sites[(leader + 1) % 3]);
     let sender = std::thread::spawn(move || {
         Vec::from_iter((0..8).map(|nth| client.send(&adding(named(&format!("m{nth}"), 300)))))
     });

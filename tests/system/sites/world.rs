@@ -84,7 +84,8 @@ impl World {
     }
 
     fn build(ground: Ground, name: &str, etcd: Etcd, login: &str, workflow: &str) -> Self {
-        let (eu, us) = (Shop::start_on(&ground.hosts[EU]), Shop::start_on(&ground.hosts[US]));
+        let eu = Shop::start_on(&ground.hosts[EU]);
+        let us = Shop::start_on(&ground.hosts[US]);
         let clusters = ground.apart.as_ref().map(|(databases, _)| clusters(databases)).unwrap_or_default();
         let urls: Vec<String> = etcd.urls().iter().map(|url| format!("\"{url}\"")).collect();
         let make = |site: usize| {
@@ -113,7 +114,8 @@ impl World {
 
     /// Starts a site again.
     pub fn start(&mut self, site: usize) {
-        let (host, daemon) = (&self.ground.hosts[site], &mut self.sites[site]);
+        let host = &self.ground.hosts[site];
+        let daemon = &mut self.sites[site];
         host.run(|| daemon.start());
     }
 
@@ -154,8 +156,8 @@ impl World {
         let status = site.status();
         let leader = status.sites.iter().find(|site| site.leads)?.name.clone();
         let regions = status.regions.into_iter();
-        let regions =
-            regions.map(|region| (region.name, region.duty_why.filter(|_| region.duty != Duty::Held)));
+        let regions = regions
+            .map(|region| (region.name, if region.duty != Duty::Held { region.duty_why } else { None }));
         let dials = status.services.into_iter().filter(|service| service.name != "shop");
         // The text before the dial depends on the site's own checks.
         let dial = |rule: &str| rule.rsplit_once("; ").map_or(rule, |(_, dial)| dial).to_owned();

@@ -81,7 +81,8 @@ fn zones_go_out_over_tls() {
     let (daemon, tls) = start("private", &[]);
     let ca = daemon.directory().join("server.pem").display().to_string();
     let key = with_key("transfer-key", "hmac-sha256", SECRET);
-    let (ca, host) = (format!("+tls-ca={ca}"), format!("+tls-hostname={HOST}"));
+    let ca = format!("+tls-ca={ca}");
+    let host = format!("+tls-hostname={HOST}");
     let output = dig(tls, &["+tls", &ca, &host, "a.test", "AXFR", "-y", &key]);
     assert!(output.contains("XFR size: 2004 records") && output.contains("host1999.a.test."), "{output}");
     daemon.write("a.zone", &zone("a.test", 2, 2001, ""));

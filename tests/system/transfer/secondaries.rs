@@ -239,8 +239,8 @@ pub fn in_sync(daemon: &Daemon, secondaries: &[Secondary], zone: &str, wanted: u
             std::thread::sleep(Duration::from_millis(50));
         }
         let theirs = fetch(secondary.address, zone, &[]).unwrap();
-        let (missing, surplus): (Vec<_>, Vec<_>) =
-            (ours.1.difference(&theirs.1).collect(), theirs.1.difference(&ours.1).collect());
+        let missing: Vec<_> = ours.1.difference(&theirs.1).collect();
+        let surplus: Vec<_> = theirs.1.difference(&ours.1).collect();
         assert!(
             missing.is_empty() && surplus.is_empty(),
             "{} {zone} {wanted}: missing {missing:#?}, surplus {surplus:#?}",

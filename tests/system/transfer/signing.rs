@@ -42,7 +42,8 @@ const SIGNED: &str = "    dnssec-signing: on\n    dnssec-policy: one-key\n";
 
 #[test]
 fn a_signed_zone_is_transferred_unsigned_or_not_at_all() {
-    let (own, peer) = (ports::free_for_both(), ports::free_for_both());
+    let own = ports::free_for_both();
+    let peer = ports::free_for_both();
     let daemon = start("signed-out", own, peer);
     let key = with_key("transfer-key", "hmac-sha256", SECRET);
     let output = dig(daemon.dns(), &["b.test", "AXFR", "-y", &key]);
@@ -59,7 +60,8 @@ fn a_signed_zone_is_transferred_unsigned_or_not_at_all() {
 
 #[test]
 fn knot_signs_a_zone_transferred_without_signatures() {
-    let (own, peer) = (ports::free_for_both(), ports::free_for_both());
+    let own = ports::free_for_both();
+    let peer = ports::free_for_both();
     let there = SocketAddr::from(([127, 0, 0, 1], peer));
     let _ = tool("delv", "bind9-dnsutils");
     let daemon = start("signed-there", own, peer);

@@ -64,7 +64,8 @@ fn random(rng: &mut Rng, serial: u32) -> String {
 
 fn contents(image: &Image) -> BTreeMap<Vec<u8>, usize> {
     let zone = image.zone(Name::parse("x.test").unwrap().as_wire()).unwrap();
-    let (mut walk, mut records) = (image.contents(zone), Vec::new());
+    let mut walk = image.contents(zone);
+    let mut records = Vec::new();
     while let Some(node) = walk.next(image) {
         node.push_records(&mut records);
     }
@@ -96,7 +97,8 @@ fn step(old: &Image, new: &Image) -> Delta {
         ZoneDifference::Records { deleted, added } => (deleted, added),
         ZoneDifference::Whole => panic!("small zones are compared record by record"),
     };
-    let (old_soa, new_soa) = (old.soa(zone(old)), new.soa(zone(new)));
+    let old_soa = old.soa(zone(old));
+    let new_soa = new.soa(zone(new));
     let serial = |soa: &[u8]| TransferRecords(soa).next().unwrap().serial().unwrap();
     Delta { from: serial(&old_soa), to: serial(&new_soa), old_soa, new_soa, deleted, added }
 }
@@ -126,7 +128,8 @@ fn differences_lead_from_version_to_version() {
                 "since {nth}"
             );
             // No record is both deleted and added.
-            let (gone, come) = (counted(&since.deleted), counted(&since.added));
+            let gone = counted(&since.deleted);
+            let come = counted(&since.added);
             assert!(gone.keys().all(|record| !come.contains_key(record)));
         }
         // A zone compiled from the served records is the same zone.
@@ -228,7 +231,8 @@ fn limited(dns: &str) -> (Table, Arc<NamedSecret>) {
         format!("$TTL 1\n@ IN SOA ns hm {serial} 1 1 1 1\n@ IN NS ns\nns IN A 192.0.2.1\n{more}")
     };
     let more: String = (0..12).map(|n| format!("t{n} IN TXT \"{}\"\n", "x".repeat(30))).collect();
-    let (old, new) = (image(&text(1, ""), None), image(&text(2, &more), None));
+    let old = image(&text(1, ""), None);
+    let new = image(&text(2, &more), None);
     let everybody = Permission { from: Some("127.0.0.0/8".parse().unwrap()), key: None };
     let rules = TransferRules { allow: vec![everybody], ..TransferRules::default() };
     let mut state = ZoneState::new(Name::parse("x.test").unwrap(), Arc::new(rules), new.soa(0));
@@ -451,7 +455,8 @@ fn signatures_make_no_answer_longer_than_its_bound() {
     let (table, key) = limited("");
     let zones = Arc::clone(table.zones());
     let table = Table::new(Generation(1), image(&text, None), Vec::new()).with_zones(zones);
-    let (mut whole, mut cut) = (Vec::new(), Vec::new());
+    let mut whole = Vec::new();
+    let mut cut = Vec::new();
     for payload in 512..=1232u16 {
         let mut query = ask(9, &Name::parse("big.x.test").unwrap(), RecordType::TXT, Some(payload));
         let mut signer = TsigSigner::of_request(&key);
@@ -461,9 +466,10 @@ fn signatures_make_no_answer_longer_than_its_bound() {
         let len = answer(&query, &mut out, &table, &asker, &mut worker()).unwrap();
         assert!(len <= usize::from(payload), "{payload}: {len}");
         signer.verify(&out[..len], NOW.into()).unwrap_or_else(|why| panic!("{payload}: {why}"));
-        match Message::read(&out[..len]).unwrap().flags & 0x200 == 0 {
-            true => whole.push((payload, len)),
-            false => cut.push(payload),
+        if Message::read(&out[..len]).unwrap().flags & 0x200 == 0 {
+            whole.push((payload, len))
+        } else {
+            cut.push(payload)
         }
     }
     // The answer is complete as soon as it fits together with its signature, and no sooner.
@@ -487,7 +493,8 @@ fn an_unverified_udp_client_gets_only_the_soa() {
     let mut history = History::default();
     versions.windows(2).for_each(|two| history.push(step(&two[0], &two[1])));
     assert_eq!(history.len(), 2);
-    (state.history, state.soa) = (Arc::new(history), versions[2].soa(0));
+    state.history = Arc::new(history);
+    state.soa = versions[2].soa(0);
     state.serial = pointsman_transfer::Serial(3);
     table = table.with_zones(Arc::new(Zones::new(vec![Arc::new(state)], Arc::default())));
     let cookie = zoo::cookie(CLIENT, NOW);
@@ -499,6 +506,7 @@ fn an_unverified_udp_client_gets_only_the_soa() {
         }
         crate::common::now() - started
     };
-    let (shown, forged) = (time(&[(10, &cookie)]), time(&[]));
+    let shown = time(&[(10, &cookie)]);
+    let forged = time(&[]);
     assert!(forged * 10 < shown, "{forged:?}, and with a cookie {shown:?}");
 }

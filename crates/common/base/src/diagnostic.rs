@@ -212,19 +212,18 @@ impl Diagnostic {
         let title = level.primary_title(self.message.as_str());
         let span = self.place.span();
         let (line, column) = source.line_column(span.start);
-        let mut group = match self.secret || source.line(span.start).len() > LINE_SHOWN_MAX {
-            true => title.element(Origin::path(source.name()).line(line).char_column(column)),
-            false => {
-                let around = around(&self.place);
-                let mut text = source.text()[around.clone()].to_owned();
-                for secret in written_secrets(&text) {
-                    // The mask keeps the length, so that the annotation stays aligned.
-                    text.replace_range(secret.clone(), &"*".repeat(secret.len()));
-                }
-                let snippet = Snippet::source(text).line_start(line).path(source.name());
-                let span = span.start - around.start..span.end - around.start;
-                title.element(snippet.annotation(AnnotationKind::Primary.span(span)))
+        let mut group = if self.secret || source.line(span.start).len() > LINE_SHOWN_MAX {
+            title.element(Origin::path(source.name()).line(line).char_column(column))
+        } else {
+            let around = around(&self.place);
+            let mut text = source.text()[around.clone()].to_owned();
+            for secret in written_secrets(&text) {
+                // The mask keeps the length, so that the annotation stays aligned.
+                text.replace_range(secret.clone(), &"*".repeat(secret.len()));
             }
+            let snippet = Snippet::source(text).line_start(line).path(source.name());
+            let span = span.start - around.start..span.end - around.start;
+            title.element(snippet.annotation(AnnotationKind::Primary.span(span)))
         };
         if let Some(help) = &self.help {
             group = group.element(Level::HELP.message(help.as_str()));
@@ -235,10 +234,13 @@ impl Diagnostic {
 
 /// The lines that contain a span, cut off `LINE_SHOWN_MAX` bytes before and after the span.
 fn around(place: &SourceSpan) -> Range<usize> {
-    let (text, span) = (place.source().text(), place.span());
+    let text = place.source().text();
+    let span = place.span();
     let cut = |at: usize| (0..=at.min(text.len())).rfind(|at| text.is_char_boundary(*at)).unwrap_or_default();
-    let (first, start) = (cut(span.start.saturating_sub(LINE_SHOWN_MAX)), cut(span.start));
-    let (end, last) = (cut(span.end), cut(span.end + LINE_SHOWN_MAX));
+    let first = cut(span.start.saturating_sub(LINE_SHOWN_MAX));
+    let start = cut(span.start);
+    let end = cut(span.end);
+    let last = cut(span.end + LINE_SHOWN_MAX);
     text[first..start].rfind('\n').map_or(first, |at| first + at + 1)
         ..text[end..last].find('\n').map_or(last, |at| end + at + 1)
 }

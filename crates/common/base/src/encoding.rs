@@ -12,7 +12,7 @@ pub fn from_base64(text: impl AsRef<[u8]>) -> Option<Vec<u8>> {
     let digits: Vec<u8> = text.as_ref().iter().copied().filter(|byte| !byte.is_ascii_whitespace()).collect();
     // The library would accept two values in a row, such as a secret that was pasted twice.
     let ends_at_padding = digits.iter().skip_while(|byte| **byte != b'=').all(|byte| *byte == b'=');
-    BASE64.decode(&digits).ok().filter(|_| ends_at_padding)
+    if ends_at_padding { BASE64.decode(&digits).ok() } else { None }
 }
 
 /// Encodes bytes in lower-case hexadecimal.
@@ -24,9 +24,10 @@ pub fn hex(bytes: &[u8]) -> String {
 pub fn percent_encoded(text: &str, kept: &[u8]) -> String {
     let mut out = String::with_capacity(text.len());
     for byte in text.bytes() {
-        match byte.is_ascii_alphanumeric() || b"-._".contains(&byte) || kept.contains(&byte) {
-            true => out.push(char::from(byte)),
-            false => out.push_str(&format!("%{byte:02X}")),
+        if byte.is_ascii_alphanumeric() || b"-._".contains(&byte) || kept.contains(&byte) {
+            out.push(char::from(byte));
+        } else {
+            out.push_str(&format!("%{byte:02X}"));
         }
     }
     out

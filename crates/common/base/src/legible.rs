@@ -81,10 +81,7 @@ fn escaped(text: &str, kept: impl Fn(char) -> bool) -> Cow<'_, str> {
     }
     let mut out = String::with_capacity(text.len() + 8);
     for char in text.chars() {
-        match is_fine(char) {
-            true => out.push(char),
-            false => push_escaped(char, &mut out),
-        }
+        if is_fine(char) { out.push(char) } else { push_escaped(char, &mut out) }
     }
     Cow::Owned(out)
 }

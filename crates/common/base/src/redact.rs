@@ -57,7 +57,8 @@ pub fn masked(text: &str, secrets: &[Secret]) -> String {
             hidden[at..at + len].fill(true);
         }
     }
-    let (mut out, mut hiding) = (String::with_capacity(text.len()), false);
+    let mut out = String::with_capacity(text.len());
+    let mut hiding = false;
     for (at, char) in text.char_indices() {
         match (std::mem::replace(&mut hiding, hidden[at]), hidden[at]) {
             (_, false) => out.push(char),
@@ -75,9 +76,12 @@ pub fn written_secrets(text: &str) -> Vec<Range<usize>> {
     // A large file repeats a few keys thousands of times.
     let mut verdicts = HashMap::new();
     for (at, sign) in text.match_indices([':', '=']) {
-        let (before, after) = (text[..at].trim_end_matches(['"', '\'', ' ']), &text[at + 1..]);
+        let before = text[..at].trim_end_matches(['"', '\'', ' ']);
+        let after = &text[at + 1..];
         let key = before.rsplit(|char: char| !char.is_ascii_alphanumeric() && !"_-".contains(char)).next();
-        if let Some(rest) = after.strip_prefix("//").filter(|_| sign == ":") {
+        if let Some(rest) = after.strip_prefix("//")
+            && sign == ":"
+        {
             let authority =
                 rest.split(|char: char| char == '/' || char.is_whitespace()).next().unwrap_or_default();
             if let (Some(colon), Some(end)) = (authority.find(':'), authority.rfind('@')) {

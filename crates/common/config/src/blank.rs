@@ -19,9 +19,10 @@ impl BlankKey {
         let mut found = Vec::new();
         let mut add = |step: &dyn ToString, place: &SourceSpan, node: &Node| {
             let is_written = |text: &str| text == "~" || text.eq_ignore_ascii_case("null");
-            let below = match node.value == Value::Null && !is_written(node.place.text()) {
-                true => vec![Self { path: Vec::new(), place: place.clone() }],
-                false => Self::all(node),
+            let below = if node.value == Value::Null && !is_written(node.place.text()) {
+                vec![Self { path: Vec::new(), place: place.clone() }]
+            } else {
+                Self::all(node)
             };
             for mut blank in below {
                 blank.path.insert(0, step.to_string());
@@ -31,7 +32,7 @@ impl BlankKey {
         match &tree.value {
             Value::Map(entries) => entries.iter().for_each(|(key, node)| add(&key.text, &key.place, node)),
             Value::List(items) => {
-                items.iter().enumerate().for_each(|(nth, node)| add(&nth, &node.place, node))
+                items.iter().enumerate().for_each(|(nth, node)| add(&nth, &node.place, node));
             }
             _ => {}
         }

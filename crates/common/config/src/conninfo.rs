@@ -12,17 +12,20 @@ impl Conninfo {
 
     /// Reads a connection string; `None` if it is invalid, or a URI.
     pub fn parse(text: &str) -> Option<Self> {
-        let (mut pairs, mut rest) = (Vec::new(), text.trim_start());
+        let mut pairs = Vec::new();
+        let mut rest = text.trim_start();
         while !rest.is_empty() {
             let (keyword, after) = rest.split_once('=')?;
-            let (keyword, after) = (keyword.trim_end(), after.trim_start());
+            let keyword = keyword.trim_end();
+            let after = after.trim_start();
             if keyword.is_empty()
                 || !keyword.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_')
             {
                 return None;
             }
             let quoted = after.strip_prefix('\'');
-            let (mut letters, mut value) = (quoted.unwrap_or(after).chars(), String::new());
+            let mut letters = quoted.unwrap_or(after).chars();
+            let mut value = String::new();
             loop {
                 match (letters.next(), quoted) {
                     (Some('\\'), _) => value.extend(letters.next()),
@@ -65,11 +68,14 @@ impl Conninfo {
 
     /// The text for libpq, including any password.
     pub fn reveal(&self) -> String {
-        let pair = |(keyword, value): &(String, String)| match value.is_empty()
-            || value.contains(|letter: char| letter.is_whitespace() || "'\\".contains(letter))
-        {
-            true => format!("{keyword}='{}'", value.replace('\\', "\\\\").replace('\'', "\\'")),
-            false => format!("{keyword}={value}"),
+        let pair = |(keyword, value): &(String, String)| {
+            if value.is_empty()
+                || value.contains(|letter: char| letter.is_whitespace() || "'\\".contains(letter))
+            {
+                format!("{keyword}='{}'", value.replace('\\', "\\\\").replace('\'', "\\'"))
+            } else {
+                format!("{keyword}={value}")
+            }
         };
         self.0.iter().map(pair).collect::<Vec<_>>().join(" ")
     }

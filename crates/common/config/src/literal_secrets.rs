@@ -63,7 +63,7 @@ fn visit<'a>(node: &'a Node, keys: [&'a str; 2], scalars: &mut Vec<(Range<usize>
         Value::Int(_) | Value::Float(_) if has_secret_key => scalars.push((node.place.span(), true)),
         Value::List(items) => items.iter().for_each(|item| visit(item, keys, scalars)),
         Value::Map(entries) => {
-            entries.iter().for_each(|(name, value)| visit(value, [key, &name.text], scalars))
+            entries.iter().for_each(|(name, value)| visit(value, [key, &name.text], scalars));
         }
         _ => {}
     }

@@ -157,7 +157,7 @@ impl Policy {
         match self {
             Self::Region(region) => visit(*region),
             Self::Nearest(regions) | Self::Fastest(Fastest { regions, .. }) => {
-                regions.iter().for_each(|(region, _)| visit(*region))
+                regions.iter().for_each(|(region, _)| visit(*region));
             }
             Self::Failover(_)
             | Self::Weighted(_)

@@ -42,7 +42,8 @@ pub fn read<T: DeserializeOwned>(node: &Node, diagnostics: &mut Diagnostics) -> 
             let (keys, found) = follow(&tree, &fault.path);
             let help = guesses::help(&keys, found).map(str::to_owned).or(fault.help);
             if guesses::is_secret(&keys, found) {
-                (fault.message, fault.secret) = ("expected a mapping, found a text".to_owned(), true);
+                fault.message = "expected a mapping, found a text".to_owned();
+                fault.secret = true;
             }
             let diagnostic = diagnostics.error(&place, fault.message).maybe_help(help);
             if fault.secret {
@@ -90,10 +91,10 @@ fn cut_out(tree: &mut Node, path: &[PathSegment]) -> Option<SourceSpan> {
     let place = at.place.clone();
     match (last, &mut at.value) {
         (PathSegment::Key(position), Value::Map(entries)) if *position < entries.len() => {
-            drop(entries.remove(*position))
+            drop(entries.remove(*position));
         }
         (PathSegment::Item(position), Value::List(items)) if *position < items.len() => {
-            drop(items.remove(*position))
+            drop(items.remove(*position));
         }
         _ => return None,
     }

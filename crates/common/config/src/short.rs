@@ -29,7 +29,8 @@ fn addresses(node: &Node) -> Option<Vec<(&'static str, Node)>> {
         Value::Text(_) => std::slice::from_ref(node),
         _ => return None,
     };
-    let (mut a, mut aaaa) = (Vec::new(), Vec::new());
+    let mut a = Vec::new();
+    let mut aaaa = Vec::new();
     for item in items {
         let Value::Text(text) = &item.value else { return None };
         if text.parse::<Ipv4Addr>().is_ok() {

@@ -45,7 +45,9 @@ fn tab(text: &str, noticed: usize) -> Option<SyntaxError> {
     let mut at = 0;
     for line in text.split_inclusive('\n') {
         let blanks = line.len() - line.trim_start().len();
-        if let Some(tab) = line[..blanks].find('\t').filter(|_| key(line.trim_end()).is_some()) {
+        if let Some(tab) = line[..blanks].find('\t')
+            && key(line.trim_end()).is_some()
+        {
             return Some(SyntaxError {
                 at: at + tab..at + tab + 1,
                 message: "this key is indented with a tab".to_owned(),
@@ -90,7 +92,9 @@ fn open_quote(text: &str, noticed: usize) -> Option<SyntaxError> {
         }
         let mut after = text[at + line.len()..].lines();
         let next = after.find(|line| !line.trim_start().starts_with('#')).unwrap_or_default();
-        if let Some(quote) = unclosed(line).filter(|_| key(next).is_some() || next.trim().is_empty()) {
+        if let Some(quote) = unclosed(line)
+            && (key(next).is_some() || next.trim().is_empty())
+        {
             return Some(SyntaxError {
                 at: at + quote..at + line.trim_end().len(),
                 message: "this quote is not closed".to_owned(),
@@ -142,7 +146,10 @@ fn key(line: &str) -> Option<&str> {
 /// A key whose indentation does not fit: it is neither below the key before it, nor in line with an earlier one.
 fn odd_indent(text: &str, noticed: usize) -> Option<SyntaxError> {
     let mut columns: Vec<usize> = Vec::new();
-    let (mut at, mut depth, mut opens, mut is_last) = (0, 0_i32, true, false);
+    let mut at = 0;
+    let mut depth = 0_i32;
+    let mut opens = true;
+    let mut is_last = false;
     for line in text.split_inclusive('\n') {
         let from = at;
         at += line.len();
@@ -160,7 +167,10 @@ fn odd_indent(text: &str, noticed: usize) -> Option<SyntaxError> {
         depth +=
             content.chars().map(|c| i32::from("[{".contains(c)) - i32::from("]}".contains(c))).sum::<i32>();
         let column = line.len() - line.trim_start().len();
-        let Some(key) = key(line.trim_end()).filter(|_| !was_inside) else { continue };
+        let Some(key) = key(line.trim_end()) else { continue };
+        if was_inside {
+            continue;
+        }
         while columns.last().is_some_and(|last| *last > column) {
             columns.pop();
             opens = false;

@@ -275,7 +275,8 @@ mod tests {
 
     #[test]
     fn only_a_valid_pair_replaces_the_one_in_use() {
-        let (directory, now) = (Directory::new("certificate"), year(2026));
+        let directory = Directory::new("certificate");
+        let now = year(2026);
         directory.put_pair(2031);
         let certificate = Certificate::open(directory.files()).unwrap();
         assert_eq!(certificate.refresh(now), Ok(None));
@@ -302,7 +303,8 @@ mod tests {
 
     #[test]
     fn follows_other_files() {
-        let (before, after) = (Directory::new("before"), Directory::new("after"));
+        let before = Directory::new("before");
+        let after = Directory::new("after");
         before.put_pair(2031);
         after.put_pair(2033);
         let certificate = Certificate::open(before.files()).unwrap();

@@ -246,7 +246,8 @@ impl Contact {
         while let Some((address, share)) = addresses.next(until) {
             match self.connect_to(net.source().towards(address.ip()), address, share, close).await {
                 Ok(stream) => {
-                    (self.phases.connected, self.peer) = (Some(self.took()), Some(address));
+                    self.phases.connected = Some(self.took());
+                    self.peer = Some(address);
                     self.note("connect", || match stream.local_addr() {
                         Ok(from) => format!("to {address} from {from}"),
                         Err(_) => format!("to {address}"),

@@ -159,9 +159,10 @@ pub async fn log_in<'a>(contact: &mut Contact, net: &Net, target: Target<'a>) ->
         opcode::ERROR => {
             let complaint = session.complaint(&body)?;
             let line = complaint.line();
-            match is_lost(&complaint) {
-                true => Ok(Login::Lost(line)),
-                false => Err(Failure::denied(format!("{to} refuses the login of `{user}`: {line}"))),
+            if is_lost(&complaint) {
+                Ok(Login::Lost(line))
+            } else {
+                Err(Failure::denied(format!("{to} refuses the login of `{user}`: {line}")))
             }
         }
         _ => Err(Failure::denied(format!("{to} requires more than a user and a password"))),
@@ -224,7 +225,8 @@ impl Session<'_> {
         let [version, flags, high, low, opcode, size @ ..] = header;
         let size = usize::try_from(i32::from_be_bytes(size)).ok().filter(|size| *size <= BYTES_MAX);
         // A node that does not speak this version answers in its own, with an error.
-        let size = size.filter(|_| version & ANSWER != 0 && (version == VERSION | ANSWER || opcode == 0));
+        let size =
+            if version & ANSWER != 0 && (version == VERSION | ANSWER || opcode == 0) { size } else { None };
         let Some(size) = size else { return Err(self.invalid_response("a frame")) };
         let mut body = self.wire.take(contact, size).await?;
         if flags & TRACING != 0 {

@@ -283,7 +283,8 @@ mod tests {
                 let _ = server.send_to(&octets[..length], peer).await;
             }
         });
-        let (net, name) = (Net::new(), Name::parse("www.example.com").unwrap());
+        let net = Net::new();
+        let name = Name::parse("www.example.com").unwrap();
         let server = HostPort { host: "both.example".to_owned(), port };
         let asked = async |addresses: [&str; 2]| {
             net.resolver().remember("both.example", &addresses.map(|address| address.parse().unwrap()));

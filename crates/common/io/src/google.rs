@@ -128,10 +128,11 @@ fn given(answer: &Answer, who: &str) -> Result<Given, Failure> {
     let status = answer.status.as_u16();
     let refusal: Refusal = serde_json::from_slice(&answer.body).unwrap_or_default();
     let description = format!("{who}: no token: {status} {} {}", refusal.error, refusal.error_description);
-    Err(match answer.status.is_server_error() {
+    Err(if answer.status.is_server_error() {
         // An outage of the token endpoint says nothing about the service for which the token is needed.
-        true => Failure::unmeasured(description),
-        false => Failure::denied(description),
+        Failure::unmeasured(description)
+    } else {
+        Failure::denied(description)
     })
 }
 

@@ -54,7 +54,8 @@ impl ConnectionHolder {
     /// would not answer while that connection is open.
     pub(crate) fn request(&self) -> Offer {
         let mut offers = self.offers();
-        (offers.newest, offers.requests) = (None, offers.requests + 1);
+        offers.newest = None;
+        offers.requests += 1;
         Offer(self.clone())
     }
 

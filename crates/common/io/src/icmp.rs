@@ -128,10 +128,11 @@ impl Echo {
 
 /// The sequence number of a reply that returns the token; `None` for any other message.
 fn read(octets: &[u8], is_v4: bool, with_ip_header: bool, token: &[u8; TOKEN_OCTETS]) -> Option<u16> {
-    let message = match with_ip_header {
+    let message = if with_ip_header {
         // The header's length is given in words of four octets (RFC 791 §3.1).
-        true => octets.get(usize::from(octets.first()? & 0x0f) * 4..)?,
-        false => octets,
+        octets.get(usize::from(octets.first()? & 0x0f) * 4..)?
+    } else {
+        octets
     };
     let (header, payload) = message.split_first_chunk::<HEADER_OCTETS>()?;
     let wanted = if is_v4 { ECHO_REPLY_V4 } else { ECHO_REPLY_V6 };
@@ -199,9 +200,11 @@ mod tests {
     #[test]
     fn checksums_add_up() {
         let mut message = [0xff; MESSAGE_OCTETS];
-        (message[2], message[3]) = (0, 0);
+        message[2] = 0;
+        message[3] = 0;
         let sum = checksum(&message).to_be_bytes();
-        (message[2], message[3]) = (sum[0], sum[1]);
+        message[2] = sum[0];
+        message[3] = sum[1];
         // The checksum of a message that already contains its checksum is 0.
         assert_eq!(checksum(&message), 0);
     }

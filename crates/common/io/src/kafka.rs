@@ -171,7 +171,8 @@ impl<S: Wire> Broker<S> {
         match (reader.i16(), reader.array(Reader::string)) {
             (Some(0), _) => {}
             (Some(UNSUPPORTED_SASL_MECHANISM), Some(offered)) => {
-                let (peer, wanted) = (&self.peer, mechanism.as_str());
+                let peer = &self.peer;
+                let wanted = mechanism.as_str();
                 let offered = offered.join(", ");
                 return Err(Failure::denied(format!("{peer} does not offer {wanted}, but {offered}")));
             }
@@ -193,18 +194,20 @@ impl<S: Wire> Broker<S> {
         let scram =
             Scram::new(hash, user).ok_or_else(|| Failure::unmeasured("the system has no randomness"))?;
         let message = contact.bound(self.token(user, scram.first().as_bytes())).await??;
-        let (message, password) = (String::from_utf8_lossy(&message).into_owned(), password.clone());
+        let message = String::from_utf8_lossy(&message).into_owned();
+        let password = password.clone();
         let hashing = tokio::task::spawn_blocking(move || scram.answer(&message, password.reveal()));
         let proof = contact.bound(hashing).await?.map_err(|why| Failure::unmeasured(why.to_string()))?;
         let proof = proof
             .map_err(|why| Failure::rubbish(format!("{} cannot complete the login: {why}", self.peer)))?;
         let message = contact.bound(self.token(user, proof.last.as_bytes())).await??;
-        match proof.is_answered_by(&String::from_utf8_lossy(&message)) {
-            true => Ok(()),
-            false => Err(Failure::denied(format!(
+        if proof.is_answered_by(&String::from_utf8_lossy(&message)) {
+            Ok(())
+        } else {
+            Err(Failure::denied(format!(
                 "{} accepts `{user}` without proof that it knows the password: it may be another server",
                 self.peer
-            ))),
+            )))
         }
     }
 
@@ -230,14 +233,16 @@ impl<S: Wire> Broker<S> {
     pub async fn metadata(&mut self) -> Result<Metadata, Failure> {
         // An array of length -1 means all topics; the last byte forbids creating any.
         let answer = self.ask(METADATA, &[0xff, 0xff, 0xff, 0xff, 0]).await;
-        let answer =
-            answer.map_err(|failure| match self.anonymous && failure.class == FailureClass::Rubbish {
-                true => Failure::denied(format!(
+        let answer = answer.map_err(|failure| {
+            if self.anonymous && failure.class == FailureClass::Rubbish {
+                Failure::denied(format!(
                     "{} closed the connection without a login: set `user` and `password` if it requires SASL",
                     self.peer
-                )),
-                false => failure,
-            })?;
+                ))
+            } else {
+                failure
+            }
+        })?;
         read_metadata(&mut Reader(&answer)).ok_or_else(|| self.invalid_response("metadata"))
     }
 
@@ -354,11 +359,14 @@ fn read_metadata(reader: &mut Reader<'_>) -> Option<Metadata> {
     let cluster = reader.string()?;
     let _controller = reader.i32()?;
     let topics = reader.array(|reader| {
-        let (error, name) = (reader.i16()?, reader.string()?);
+        let error = reader.i16()?;
+        let name = reader.string()?;
         let _internal = reader.take(1)?;
         let partitions = reader.array(|reader| {
             let _error = reader.i16()?;
-            let (number, leader, _epoch) = (reader.i32()?, reader.i32()?, reader.i32()?);
+            let number = reader.i32()?;
+            let leader = reader.i32()?;
+            let _epoch = reader.i32()?;
             let replicas = reader.array(Reader::i32)?.len();
             let isr = reader.array(Reader::i32)?;
             let _offline = reader.array(Reader::i32)?;
@@ -372,10 +380,13 @@ fn read_metadata(reader: &mut Reader<'_>) -> Option<Metadata> {
 fn read_min_isr(reader: &mut Reader<'_>) -> Option<Vec<(String, Option<usize>)>> {
     let _throttled = reader.i32()?;
     reader.array(|reader| {
-        let (error, _words, _kind, name) =
-            (reader.i16()?, reader.string()?, reader.take(1)?, reader.string()?);
+        let error = reader.i16()?;
+        let _words = reader.string()?;
+        let _kind = reader.take(1)?;
+        let name = reader.string()?;
         let values = reader.array(|reader| {
-            let (name, value) = (reader.string()?, reader.string()?);
+            let name = reader.string()?;
+            let value = reader.string()?;
             let _flags = reader.take(3)?;
             let _synonyms = reader.array(|reader| {
                 reader.string()?;
@@ -385,7 +396,7 @@ fn read_min_isr(reader: &mut Reader<'_>) -> Option<Vec<(String, Option<usize>)>>
             Some((name, value))
         })?;
         let value = values.iter().find(|(name, _)| name == MIN_ISR).and_then(|(_, value)| value.parse().ok());
-        Some((name, value.filter(|_| error == 0)))
+        Some((name, if error == 0 { value } else { None }))
     })
 }
 
@@ -397,8 +408,11 @@ fn read_quorum(reader: &mut Reader<'_>) -> Option<Result<Quorum, i16>> {
     let mut topics = reader.compact_array(|reader| {
         let _name = reader.compact_string()?;
         let partitions = reader.compact_array(|reader| {
-            let (_number, error) = (reader.i32()?, reader.i16()?);
-            let (leader, epoch, high_watermark) = (reader.i32()?, reader.i32()?, reader.i64()?);
+            let _number = reader.i32()?;
+            let error = reader.i16()?;
+            let leader = reader.i32()?;
+            let epoch = reader.i32()?;
+            let high_watermark = reader.i64()?;
             let replicas = |reader: &mut Reader<'_>| {
                 reader.compact_array(|reader| {
                     let voter = Voter { id: reader.i32()?, end: reader.i64()?, fetched_ms: reader.i64()? };

@@ -70,7 +70,8 @@ impl Access {
     pub async fn api(&self, cluster: &Kubernetes, deadline: Deadline) -> Result<Arc<Api>, Failure> {
         let late = || Failure::unmeasured("the credentials for Kubernetes were not loaded in time");
         let mut loading = {
-            let (mut state, now) = (self.lock(), Clock.mono());
+            let mut state = self.lock();
+            let now = Clock.mono();
             state.loading.take_if(|task| task.has_changed().is_err());
             if state.loading.is_none() && now >= state.next_load {
                 let (running, loading) = watch::channel(());
@@ -94,25 +95,35 @@ impl Access {
 
     async fn load(self, cluster: Kubernetes, _running: watch::Sender<()>) {
         let mut grant = self.lock().loaded.as_ref().and_then(|it| it.grant.clone());
-        let (file, context) = (cluster.kubeconfig.as_ref(), cluster.context.as_deref());
+        let file = cluster.kubeconfig.as_ref();
+        let context = cluster.context.as_deref();
         let result = config::load(file, context, &mut grant, Clock.deadline(LOAD_TIME_MAX)).await;
-        let (mut state, at) = (self.lock(), Clock.mono());
+        let mut state = self.lock();
+        let at = Clock.mono();
         match result {
             Ok(api) => {
                 let renewal = grant.as_ref().and_then(Grant::renewal);
                 state.next_load = renewal.map_or(at + FRESH, |renewal| renewal.min(at + FRESH));
-                (state.loaded, state.failure) = (Some(Loaded { api: Arc::new(api), grant, at }), None);
+                state.loaded = Some(Loaded { api: Arc::new(api), grant, at });
+                state.failure = None;
             }
-            Err(failure) => (state.next_load, state.failure) = (at + PAUSE, Some(failure)),
+            Err(failure) => {
+                state.next_load = at + PAUSE;
+                state.failure = Some(failure);
+            }
         }
     }
 
     /// Drops credentials that the server has refused. Returns whether the next request may get others.
     pub fn refused(&self, api: &Arc<Api>) -> bool {
-        let (mut state, now) = (self.lock(), Clock.mono());
+        let mut state = self.lock();
+        let now = Clock.mono();
         match state.loaded.as_ref().filter(|it| Arc::ptr_eq(&it.api, api)) {
             Some(loaded) if now.since(loaded.at) < PAUSE => return false,
-            Some(_) => (state.loaded, state.next_load) = (None, now),
+            Some(_) => {
+                state.loaded = None;
+                state.next_load = now;
+            }
             None => {}
         }
         true

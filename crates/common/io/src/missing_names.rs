@@ -64,7 +64,8 @@ mod tests {
     fn is_failure(lookups: &str) -> bool {
         let mut names = RegionNames::default();
         (0..).zip(lookups.chars()).fold(false, |_, (nth, name)| {
-            let (host, now) = (name.to_lowercase().to_string(), Mono(Duration::from_secs(3 * nth)));
+            let host = name.to_lowercase().to_string();
+            let now = Mono(Duration::from_secs(3 * nth));
             names.record(RegionId((host != "a").into()), &host, name.is_uppercase(), now)
         })
     }

@@ -111,16 +111,14 @@ impl<'a> Session<'a> {
             contact.heard_at(moment);
         }
         let answer = answered.unwrap_or_else(|_| Err(contact.silence()))?;
-        match answer.is("ok") {
-            true => Ok(answer),
-            false => Err(server_error(self.peer, &answer)),
-        }
+        if answer.is("ok") { Ok(answer) } else { Err(server_error(self.peer, &answer)) }
     }
 
     async fn exchange(&mut self, command: &Document) -> Result<Document, Failure> {
         self.asked += 1;
         let message = message(self.asked, command);
-        let (peer, heard) = (self.peer, self.meter.heard());
+        let peer = self.peer;
+        let heard = self.meter.heard();
         let failed = |error: std::io::Error| talk(&error, peer, heard);
         self.wire.write_all(&message).await.map_err(failed)?;
         self.wire.flush().await.map_err(failed)?;
@@ -143,9 +141,10 @@ impl<'a> Session<'a> {
         offered: &[Value],
     ) -> Result<(), MongoFailure> {
         let has = |name: &str| offered.iter().any(|offer| matches!(offer, Value::Text(text) if text == name));
-        let mechanism = login.mechanism.unwrap_or(match has("SCRAM-SHA-256") || offered.is_empty() {
-            true => MongodbMechanism::ScramSha256,
-            false => MongodbMechanism::ScramSha1,
+        let mechanism = login.mechanism.unwrap_or(if has("SCRAM-SHA-256") || offered.is_empty() {
+            MongodbMechanism::ScramSha256
+        } else {
+            MongodbMechanism::ScramSha1
         });
         let (user, password) = match (mechanism, login.user, login.password) {
             (MongodbMechanism::X509, user, _) => return self.log_in_by_certificate(contact, user).await,

@@ -50,7 +50,8 @@ fn is_in_any(subtrees: Option<&[GeneralSubtree<'_>]>, name: &ServerName<'_>) -> 
 }
 
 fn is_in_domain(name: &str, domain: &str) -> bool {
-    let (name, domain) = (name.trim_end_matches('.').to_ascii_lowercase(), domain.to_ascii_lowercase());
+    let name = name.trim_end_matches('.').to_ascii_lowercase();
+    let domain = domain.to_ascii_lowercase();
     let is_whole_label = |rest: &str| rest.is_empty() || rest.ends_with('.') || domain.starts_with('.');
     domain.is_empty() || name.strip_suffix(&domain).is_some_and(is_whole_label)
 }

@@ -151,9 +151,10 @@ impl SqlFailure {
     }
 
     fn of_talk(error: &tokio_postgres::Error, peer: &HostPort, heard: bool) -> Self {
-        match error.is_closed() {
-            true => Failure::refused(format!("{peer} closed the connection")).into(),
-            false => Failure::of_talk(error, peer, heard).into(),
+        if error.is_closed() {
+            Failure::refused(format!("{peer} closed the connection")).into()
+        } else {
+            Failure::of_talk(error, peer, heard).into()
         }
     }
 

@@ -50,10 +50,11 @@ pub(crate) async fn tunnel(
 /// Adds the proxy to the description of a failure.
 pub(crate) fn mention(proxy: Option<&OutboundProxy>, mut failure: Failure) -> Failure {
     if let Some(OutboundProxy { address, .. }) = proxy {
-        failure.description = match failure.description.starts_with("connection refused") {
+        failure.description = if failure.description.starts_with("connection refused") {
             // The HTTP client names the target, but has only tried to connect to the proxy.
-            true => format!("connection refused by `outbound_proxy` {address}"),
-            false => format!("through `outbound_proxy` {address}: {}", failure.description),
+            format!("connection refused by `outbound_proxy` {address}")
+        } else {
+            format!("through `outbound_proxy` {address}: {}", failure.description)
         };
     }
     failure

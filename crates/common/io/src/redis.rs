@@ -146,9 +146,10 @@ async fn connect(
 /// The server's error message, unless it holds the password: a server that does not know `AUTH` (a Sentinel
 /// before 5.0.1, `rename-command`) quotes the unknown command with its arguments.
 fn redact_password(description: &str, password: &Secret) -> String {
-    match description.contains(password.reveal()) {
-        true => "it does not know AUTH, or not with this many arguments".to_owned(),
-        false => description.to_owned(),
+    if description.contains(password.reveal()) {
+        "it does not know AUTH, or not with this many arguments".to_owned()
+    } else {
+        description.to_owned()
     }
 }
 

@@ -182,7 +182,8 @@ impl Resolver {
         drop(state);
 
         // The lookup continues even if its caller has given up: the next caller may need the answer.
-        let (this, host) = (self.clone(), host.to_owned());
+        let this = self.clone();
+        let host = host.to_owned();
         tokio::spawn(async move {
             let found = this.ask(host.clone()).await;
             let mut state = this.lock();

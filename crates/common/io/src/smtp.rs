@@ -74,9 +74,10 @@ impl AsyncRead for Connection {
         cx: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        match self.greeting.is_empty() {
-            true => Pin::new(&mut self.stream).poll_read(cx, into),
-            false => Pin::new(&mut self.greeting).poll_read(cx, into),
+        if self.greeting.is_empty() {
+            Pin::new(&mut self.stream).poll_read(cx, into)
+        } else {
+            Pin::new(&mut self.greeting).poll_read(cx, into)
         }
     }
 }

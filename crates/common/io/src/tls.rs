@@ -96,7 +96,7 @@ impl Trust {
     }
 
     fn new(files: &TrustFiles, verification: Verification) -> Result<Self, String> {
-        let ca = files.ca.as_ref().filter(|_| verification != Verification::Nothing);
+        let ca = if verification == Verification::Nothing { None } else { files.ca.as_ref() };
         let trusted = ca.map(|ca| certificates(ca)).transpose()?;
         let identity = match &files.identity {
             None => None,
@@ -129,7 +129,7 @@ impl Trust {
                 .collect::<Result<Vec<_>, _>>()
                 .map_err(|why| describe_pem_error(&why))
         };
-        let trusted = ca.filter(|_| verification != Verification::Nothing).map(all).transpose()?;
+        let trusted = if verification == Verification::Nothing { None } else { ca.map(all).transpose()? };
         let identity = match identity {
             None => None,
             Some((certificate, key)) => {
@@ -191,10 +191,7 @@ pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
             return Err(fail(&format!("more than {CERTIFICATES_MAX} certificates")));
         }
     }
-    match found.is_empty() {
-        true => Err(fail(&"no certificate in it")),
-        false => Ok(found),
-    }
+    if found.is_empty() { Err(fail(&"no certificate in it")) } else { Ok(found) }
 }
 
 pub(super) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
@@ -263,7 +260,8 @@ impl Trusts {
         deadline: Deadline,
     ) -> Result<Arc<Trust>, Failure> {
         // On a blocking thread: the files may lie on a mount that hangs.
-        let (this, owned) = (self.clone(), files.clone());
+        let this = self.clone();
+        let owned = files.clone();
         let fail = |why: &str| Failure::unmeasured(format!("cannot prepare TLS: {why}"));
         match deadline.bound(tokio::task::spawn_blocking(move || this.get_now(&owned, verification))).await {
             Ok(Ok(trust)) => trust.map_err(|why| fail(&why)),

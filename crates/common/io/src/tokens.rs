@@ -130,9 +130,10 @@ impl TokenPlace {
             && kept == token
         {
             let description = format!("a token that was just issued is refused: {description}");
-            self.0.state = match Clock.mono().since(*given) < LOGIN_BACKOFF {
-                true => State::Blocked { description, again: *given + LOGIN_BACKOFF },
-                false => State::None,
+            self.0.state = if Clock.mono().since(*given) < LOGIN_BACKOFF {
+                State::Blocked { description, again: *given + LOGIN_BACKOFF }
+            } else {
+                State::None
             };
         }
     }
@@ -190,7 +191,8 @@ mod tests {
     #[tokio::test]
     async fn idle_sessions_are_exclusive() {
         let tokens = Tokens::default();
-        let ((first, mut one), (second, _two)) = (tokens.idle_place("session"), tokens.idle_place("session"));
+        let (first, mut one) = tokens.idle_place("session");
+        let (second, _two) = tokens.idle_place("session");
         assert_ne!(first, second);
         assert_eq!(one.token(&secret("")).unwrap(), None);
         one.keep(secret("one"), None);

@@ -69,7 +69,9 @@ impl Verifier {
     ) -> Result<Self, Error> {
         let mut roots = RootCertStore::empty();
         let mut errors = Vec::from_iter(trusted.iter().filter_map(|it| roots.add(it.clone()).err()));
-        if let Some(error) = errors.pop().filter(|_| roots.is_empty()) {
+        if let Some(error) = errors.pop()
+            && roots.is_empty()
+        {
             return Err(error);
         }
         Ok(Self { trusted, roots, algorithms, verification })
@@ -110,7 +112,8 @@ impl Verifier {
                 continue;
             }
             let key = SubjectPublicKeyInfoDer::from(issuer.public_key().raw);
-            let (signed, signature) = (leaf.tbs_certificate.as_ref(), &leaf.signature_value.data);
+            let signed = leaf.tbs_certificate.as_ref();
+            let signature = &leaf.signature_value.data;
             let key = RawPublicKeyEntity::try_from(&key).map_err(|_| CertificateError::BadEncoding)?;
             let fits = |algorithm| key.verify_signature(algorithm, signed, signature).is_ok();
             if self.algorithms.all.iter().any(|algorithm| fits(*algorithm)) {
@@ -161,9 +164,10 @@ impl ServerCertVerifier for Verifier {
         let key = RawPublicKeyEntity::try_from(&key).map_err(|_| CertificateError::BadEncoding)?;
         let schemes = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
         let fits = |algorithm| key.verify_signature(algorithm, message, signed.signature()).is_ok();
-        match schemes.flat_map(|(_, algorithms)| *algorithms).any(|algorithm| fits(*algorithm)) {
-            true => Ok(HandshakeSignatureValid::assertion()),
-            false => Err(CertificateError::BadSignature.into()),
+        if schemes.flat_map(|(_, algorithms)| *algorithms).any(|algorithm| fits(*algorithm)) {
+            Ok(HandshakeSignatureValid::assertion())
+        } else {
+            Err(CertificateError::BadSignature.into())
         }
     }
 
@@ -195,8 +199,8 @@ fn is_valid_at(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), E
         UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(seconds).unwrap_or_default()))
     };
     let validity = certificate.validity();
-    let (not_before, not_after) =
-        (moment(validity.not_before.timestamp()), moment(validity.not_after.timestamp()));
+    let not_before = moment(validity.not_before.timestamp());
+    let not_after = moment(validity.not_after.timestamp());
     if now < not_before {
         return Err(CertificateError::NotValidYetContext { time: now, not_before }.into());
     }
@@ -215,7 +219,8 @@ fn is_named(leaf: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<Accepted
     let parsed = parse(leaf)?;
     let alternatives = parsed.subject_alternative_name().ok().flatten();
     let alternatives = alternatives.iter().flat_map(|names| &names.value.general_names);
-    let (mut presented, mut has_alternative_name) = (Vec::new(), false);
+    let mut presented = Vec::new();
+    let mut has_alternative_name = false;
     for alternative in alternatives {
         match alternative {
             GeneralName::DNSName(other) => {
@@ -314,7 +319,8 @@ mod tests {
     ) -> String {
         let algorithms = ring::default_provider().signature_verification_algorithms;
         let verifier = Verifier::new(vec![trusted.clone()], algorithms, verification).unwrap();
-        let (name, mid_year) = (ServerName::try_from(name).unwrap(), (year - 1970) * 31_556_952 + 15_000_000);
+        let name = ServerName::try_from(name).unwrap();
+        let mid_year = (year - 1970) * 31_556_952 + 15_000_000;
         let now = UnixTime::since_unix_epoch(Duration::from_secs(mid_year));
         match verifier.verify_server_cert(shown, &[], &name, &[], now) {
             Ok(_) => "trusted".to_owned(),
@@ -381,7 +387,8 @@ mod tests {
 
     #[test]
     fn verification_follows_the_configured_level() {
-        let (own, other) = (made("db1.example"), made("db2.example"));
+        let own = made("db1.example");
+        let other = made("db2.example");
         for (verification, elsewhere, stranger) in [
             (Verification::Name, false, false),
             (Verification::Issuer, true, false),

@@ -82,9 +82,11 @@ pub async fn send_trusting(
     ca: Option<&Path>,
     deadline: Deadline,
 ) -> Result<Answer, NoAnswer> {
-    let (place, proxy) = (place(&request.url), net.proxy_for(&request.url));
+    let place = place(&request.url);
+    let proxy = net.proxy_for(&request.url);
     // A direct request must not depend on the proxy's password.
-    let net = &net.through(net.proxy.as_ref().filter(|_| proxy.is_some()));
+    let through = if proxy.is_some() { net.proxy.as_ref() } else { None };
+    let net = &net.through(through);
     let secrets = request.headers.values().filter(|value| value.is_sensitive());
     let secrets = secrets.map(|value| Secret::new(String::from_utf8_lossy(value.as_bytes()))).collect();
     let client = client(net, &request.method, &request.url, ca, deadline).await.map_err(NoAnswer::NotSent)?;
@@ -130,7 +132,8 @@ pub async fn send_trusting(
 pub async fn reach(net: &Net, url: &Url, deadline: Deadline) -> Result<(), Failure> {
     let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned();
     let to = HostPort { host, port: url.port_or_known_default().unwrap_or(80) };
-    let (contact, trust) = (&mut Contact::new(deadline.left()), TrustFiles::default());
+    let contact = &mut Contact::new(deadline.left());
+    let trust = TrustFiles::default();
     let trust = (url.scheme() == "https").then_some(&trust);
     let Some(proxy) = net.proxy_for(url) else {
         return Wire::open(contact, net, &to, trust, 0).await.map(drop);
@@ -205,10 +208,7 @@ fn follow(attempt: Attempt<'_>, safe: bool) -> reqwest::redirect::Action {
         |url: &Url| (url.scheme().to_owned(), url.host_str().map(str::to_owned), url.port_or_known_default());
     let same = attempt.previous().first().is_some_and(|first| origin(first) == origin(attempt.url()));
     let kept = safe || matches!(attempt.status().as_u16(), 307 | 308);
-    match same && kept && attempt.previous().len() <= REDIRECTS_MAX {
-        true => attempt.follow(),
-        false => attempt.stop(),
-    }
+    if same && kept && attempt.previous().len() <= REDIRECTS_MAX { attempt.follow() } else { attempt.stop() }
 }
 
 fn no_answer(error: &reqwest::Error, place: &str) -> NoAnswer {

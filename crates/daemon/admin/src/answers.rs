@@ -67,7 +67,8 @@ pub(super) struct Selected {
 /// The counted services that are selected, each with the selected regions.
 pub(super) async fn read(handle: &Handle, selected: Selected) -> Result<Vec<Counted>, Problem> {
     with_meter(handle, move |meter| {
-        let (service, region) = (selected.service.as_deref(), selected.region.as_deref());
+        let service = selected.service.as_deref();
+        let region = selected.region.as_deref();
         let answers = meter.read(|ledger, now| ledger.answers(service, region, now));
         answers.into_iter().map(|answers| Counted::of(answers, region)).collect()
     })

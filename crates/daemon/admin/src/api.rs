@@ -47,10 +47,7 @@ const INDEX: &str = "pointsman\n\
     POST /v1/workflows/NAME/run            starts a workflow, with its token\n";
 
 pub(super) async fn index(headers: HeaderMap) -> Response {
-    match page::is_wanted(&headers) {
-        true => page::html(),
-        false => INDEX.into_response(),
-    }
+    if page::is_wanted(&headers) { page::html() } else { INDEX.into_response() }
 }
 
 pub(super) async fn healthz(State(shared): State<Shared>) -> Result<&'static str, Problem> {
@@ -139,7 +136,8 @@ pub(super) async fn executions(
     Query(Selection { team, state }): Query<Selection>,
 ) -> Result<impl IntoResponse, Problem> {
     let views = shared.handle.query(move |daemon, running| {
-        let (config, fleet) = (&daemon.setup().config, &daemon.setup().fleet);
+        let config = &daemon.setup().config;
+        let fleet = &daemon.setup().fleet;
         let team_of = |workflow: &str| config.team_of(&config.workflows[fleet.position(workflow)?].place);
         daemon.select_executions(running.now, SETTLED_MAX, &|view| {
             (team.is_none() || team_of(&view.workflow) == team.as_deref())
@@ -167,10 +165,7 @@ pub(super) async fn report(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let report = super::reporting::read(&shared.handle, &id).await?;
-    Ok(match page::is_wanted(&headers) {
-        true => page::of_report(&report),
-        false => Json(report).into_response(),
-    })
+    Ok(if page::is_wanted(&headers) { page::of_report(&report) } else { Json(report).into_response() })
 }
 
 pub(super) async fn live_state(State(shared): State<Shared>) -> Result<impl IntoResponse, Problem> {
@@ -190,9 +185,10 @@ pub(super) async fn obligations(State(shared): State<Shared>) -> Result<impl Int
 
 /// For the guards of database servers: see [`pointsman_agent`].
 pub(super) async fn alone(State(shared): State<Shared>) -> Result<Response, Problem> {
-    Ok(match within(shared.handle.query(|daemon, _| daemon.storage().is_alone())).await? {
-        true => "alone: this site cannot reach etcd, and promotes nobody\n".into_response(),
-        false => problem(StatusCode::CONFLICT, "this site may promote a database server"),
+    Ok(if within(shared.handle.query(|daemon, _| daemon.storage().is_alone())).await? {
+        "alone: this site cannot reach etcd, and promotes nobody\n".into_response()
+    } else {
+        problem(StatusCode::CONFLICT, "this site may promote a database server")
     })
 }
 

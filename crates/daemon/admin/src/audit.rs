@@ -110,9 +110,10 @@ impl Actor {
             let answer: Value = serde_json::from_slice(&content).unwrap_or_default();
             let text = answer["said"].as_str().or(answer["detail"].as_str()).unwrap_or("done");
             let result = legible(text).into_owned();
-            let (status, kind) = (head.status.as_u16(), answer["kind"].as_str());
-            match head.status.is_success() {
-                true => info!(
+            let status = head.status.as_u16();
+            let kind = answer["kind"].as_str();
+            if head.status.is_success() {
+                info!(
                     event = "audit.accepted",
                     person,
                     credential,
@@ -123,8 +124,9 @@ impl Actor {
                     kind,
                     result,
                     "`{action}` by {owner} is accepted"
-                ),
-                false => warn!(
+                );
+            } else {
+                warn!(
                     event = "audit.refused",
                     person,
                     credential,
@@ -136,7 +138,7 @@ impl Actor {
                     result,
                     status,
                     "`{action}` by {owner} is refused, or its outcome is unknown"
-                ),
+                );
             }
             Response::from_parts(head, Body::from(content))
         });

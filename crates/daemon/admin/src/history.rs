@@ -55,7 +55,8 @@ pub(super) async fn list(
         return Err(Problem::Bad(format!("limit: must be between 1 and {LIMIT_MAX}")));
     }
     if let Some((since, until)) = filter.since.zip(filter.until).filter(|(since, until)| since > until) {
-        let (since, until) = (precise(since), precise(until));
+        let since = precise(since);
+        let until = precise(until);
         return Err(Problem::Bad(format!("since ({since}) is later than until ({until}): swap them")));
     }
     read(&shared, move |source| source.list(&filter)).await
@@ -75,7 +76,8 @@ pub(super) async fn answer(
     let now = Clock.now().wall;
     let at = time("at", &at, now)?;
     if at > now {
-        let (at, now) = (precise(at), precise(now));
+        let at = precise(at);
+        let now = precise(now);
         return Err(Problem::Bad(format!("{at} is in the future: the daemon's clock shows {now}")));
     }
     let question = Question { name, client: client.map(|text| parse("client", &text)).transpose()? };

@@ -154,10 +154,7 @@ pub(super) async fn authorize(headers: &HeaderMap, place: Option<&SecretRef>) ->
             "the daemon cannot read the token to compare with; its log says why",
         )
     })?;
-    match is_same(shown.as_bytes(), kept.reveal().as_bytes()) {
-        true => Ok(()),
-        false => denied(wrong),
-    }
+    if is_same(shown.as_bytes(), kept.reveal().as_bytes()) { Ok(()) } else { denied(wrong) }
 }
 
 /// The token of a request (RFC 6750 §2.1). The scheme is not case-sensitive (RFC 9110 §11.1).

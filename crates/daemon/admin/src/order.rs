@@ -63,10 +63,10 @@ impl FromRequest<Shared> for Authorised {
         if let Caller::Remote(_) = caller {
             match authorise(&shared.handle, &caller, &request.order.what).await {
                 Err(denied) if matches!(request.order.what, OrderKind::SteerEvacuation { .. }) => {
-                    authorise_parts(&shared.handle, &caller, &mut request).await.map_err(|_| denied)?
+                    authorise_parts(&shared.handle, &caller, &mut request).await.map_err(|_| denied)?;
                 }
                 Err(_) if request.order.what.is_about_evacuation() => {
-                    authorise_parts(&shared.handle, &caller, &mut request).await?
+                    authorise_parts(&shared.handle, &caller, &mut request).await?;
                 }
                 result => result?,
             }
@@ -88,9 +88,10 @@ fn add_key(request: &mut OrderRequest, header: &HeaderValue) -> Result<(), Probl
     // Clients that treat the header as a structured field (RFC 9651) put quotes around it.
     let key = String::from_utf8_lossy(header.as_bytes()).trim_matches('"').parse::<IdempotencyKey>();
     let key = key.map_err(Problem::Bad)?;
-    match *request.idempotency_key.get_or_insert_with(|| key.clone()) == key {
-        true => Ok(()),
-        false => Err(Problem::Bad("`Idempotency-Key` differs from `idempotency_key` in the body".to_owned())),
+    if *request.idempotency_key.get_or_insert_with(|| key.clone()) == key {
+        Ok(())
+    } else {
+        Err(Problem::Bad("`Idempotency-Key` differs from `idempotency_key` in the body".to_owned()))
     }
 }
 

@@ -41,7 +41,8 @@ impl Secured {
                 make_room(&mut pending);
                 // Otherwise the response would wait for the acknowledgement of the session tickets.
                 let _ = stream.set_nodelay(true);
-                let (config, send) = (configure(), send.clone());
+                let config = configure();
+                let send = send.clone();
                 let task = tokio::spawn(async move {
                     let handshake = async { TlsAcceptor::from(config.await).accept(stream).await };
                     if let Ok(Ok(stream)) = tokio::time::timeout(handshake_max, handshake).await {

@@ -88,7 +88,8 @@ mod tests {
     async fn only_a_stale_socket_is_replaced() {
         let directory = std::env::temp_dir().join(format!("pointsman-control-{}", std::process::id()));
         std::fs::create_dir_all(&directory).unwrap();
-        let (file, socket) = (directory.join("pointsman.yaml"), directory.join("control.sock"));
+        let file = directory.join("pointsman.yaml");
+        let socket = directory.join("control.sock");
         std::fs::write(&file, "version: 1").unwrap();
         let refused = open(&file).unwrap_err().to_string();
         let kept = std::fs::read_to_string(&file);

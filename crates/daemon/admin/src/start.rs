@@ -81,7 +81,8 @@ async fn read(shared: &Shared, name: &str, request: Request<Body>) -> Result<Ord
         return Err(Refused::new(StatusCode::FORBIDDEN, "denied", why));
     }
 
-    let (workflow, even_if) = (name.to_owned(), EvenIf::default());
+    let workflow = name.to_owned();
+    let even_if = EvenIf::default();
     let what = OrderKind::Run { workflow, activate: to, deactivate: from, parameters, even_if };
     Ok(Order { owner: WEBHOOK.to_owned(), reason, what })
 }

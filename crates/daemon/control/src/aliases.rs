@@ -53,7 +53,8 @@ pub(super) async fn run(handle: Handle) {
 
 /// Looks up these names, and adds each lookup to `found` when it has ended. The configuration names the resolvers.
 pub async fn resolve(names: impl IntoIterator<Item = Name>, config: &Arc<Config>, found: &mut Vec<Lookup>) {
-    let (mut names, mut in_flight) = (names.into_iter(), Lookups::default());
+    let mut names = names.into_iter();
+    let mut in_flight = Lookups::default();
     in_flight.begin(&mut names, config);
     while let Some(more) = in_flight.ended().await {
         found.extend(more);
@@ -78,7 +79,9 @@ impl Lookups {
             if servers.is_empty() {
                 servers = dns::system_resolvers();
             }
-            let (servers, config, net) = (servers.clone(), Arc::clone(config), self.net.clone());
+            let servers = servers.clone();
+            let config = Arc::clone(config);
+            let net = self.net.clone();
             self.lookups.spawn(async move {
                 match config.exposed.get(&name) {
                     Some(object) => exposed::look_up(name, object, &config, &net, &servers).await,

@@ -50,11 +50,11 @@ impl Beacon {
             return;
         }
         let state = new.state.as_str();
-        match new.state == Advice::Announce
-            || matches!(new.cause, AdviceCause::Settling | AdviceCause::Stopping)
+        if new.state == Advice::Announce || matches!(new.cause, AdviceCause::Settling | AdviceCause::Stopping)
         {
-            true => info!(event = "site.anycast", state, "anycast: {new}"),
-            false => warn!(event = "site.anycast", state, "anycast: {new}"),
+            info!(event = "site.anycast", state, "anycast: {new}");
+        } else {
+            warn!(event = "site.anycast", state, "anycast: {new}");
         }
     }
 
@@ -66,7 +66,8 @@ impl Beacon {
         received: impl Fn() -> u64 + Send + 'static,
     ) -> SocketTests {
         let (held, holder) = channel();
-        let (process, runtime) = (self.process.clone(), tokio::runtime::Handle::current());
+        let process = self.process.clone();
+        let runtime = tokio::runtime::Handle::current();
         let test = move || {
             while holder.recv_timeout(TEST_EVERY) == Err(RecvTimeoutError::Timeout) {
                 // While the worker that polled the runtime's sockets is busy with the control loop, no other worker
@@ -74,7 +75,10 @@ impl Beacon {
                 runtime.spawn(async {});
                 let failure = addresses.iter().find_map(|address| {
                     let before = received();
-                    let why = query_own_socket(*address).err().filter(|_| received() - before < BUSY_FROM)?;
+                    let why = query_own_socket(*address).err()?;
+                    if (received() - before >= BUSY_FROM) {
+                        return None;
+                    }
                     Some(format!("UDP {address}: {why}"))
                 });
                 process.send_if_modified(|process| {

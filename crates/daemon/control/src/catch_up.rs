@@ -39,7 +39,8 @@ impl CatchUp {
             return;
         }
         self.at = Some(now + EVERY);
-        let (directory, owed) = (directory.to_owned(), owed());
+        let directory = directory.to_owned();
+        let owed = owed();
         self.trying.spawn_blocking(move || write(&directory, &owed).then_some(owed));
     }
 

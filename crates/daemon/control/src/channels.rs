@@ -30,11 +30,13 @@ fn message(name: &str, channel: &Channel, message: String) -> Op {
 /// Connects to every channel, and sends nothing.
 pub(super) async fn connect(agents: &Agents, config: &Config) -> ChannelResults {
     let mut each = Vec::new();
-    for (name, channel) in config.channels.iter().filter(|_| config.mode != Mode::Observe) {
-        each.push(async move {
-            let found = agents.ready(&message(name, channel, String::new())).await;
-            (name.clone(), found.into_iter().next().map_or(Ok(()), |finding| Err(finding.what)))
-        });
+    if config.mode != Mode::Observe {
+        for (name, channel) in config.channels.iter() {
+            each.push(async move {
+                let found = agents.ready(&message(name, channel, String::new())).await;
+                (name.clone(), found.into_iter().next().map_or(Ok(()), |finding| Err(finding.what)))
+            });
+        }
     }
     join_all(each).await.into_iter().collect()
 }

@@ -20,11 +20,12 @@ pub(super) fn log(event: &Event) {
             warn!(target: LOG_TARGET, event = kind, %version, "pointsman starts without a store: workflows are paused");
         }
         Event::Relocated { description } => {
-            info!(target: LOG_TARGET, event = kind, "new geo databases loaded: {description}")
+            info!(target: LOG_TARGET, event = kind, "new geo databases loaded: {description}");
         }
         Event::Reloaded { description, owner, reason, .. } => {
-            let (owner, reason) = (owner.as_deref(), reason.as_deref());
-            info!(target: LOG_TARGET, event = kind, owner, reason, "configuration applied: {description}")
+            let owner = owner.as_deref();
+            let reason = reason.as_deref();
+            info!(target: LOG_TARGET, event = kind, owner, reason, "configuration applied: {description}");
         }
         Event::Verdict { check, from, to, reason } => {
             info!(target: LOG_TARGET, event = kind, %check, from = from.as_str(), to = to.as_str(), "{check}: {}: {reason}", to.as_str());
@@ -34,13 +35,10 @@ pub(super) fn log(event: &Event) {
         }
         Event::Flip { region, from, to, generation, why } => {
             let description = format!("{region}: {from} -> {to}: {why}");
-            match to.is_bad() {
-                true => {
-                    warn!(target: LOG_TARGET, event = kind, %region, %from, %to, generation, "{description}")
-                }
-                false => {
-                    info!(target: LOG_TARGET, event = kind, %region, %from, %to, generation, "{description}")
-                }
+            if to.is_bad() {
+                warn!(target: LOG_TARGET, event = kind, %region, %from, %to, generation, "{description}");
+            } else {
+                info!(target: LOG_TARGET, event = kind, %region, %from, %to, generation, "{description}");
             }
         }
         Event::Blind { blind: true, description } => {
@@ -50,17 +48,14 @@ pub(super) fn log(event: &Event) {
             );
         }
         Event::Blind { blind: false, description } => {
-            info!(target: LOG_TARGET, event = kind, "this site is no longer blind: {description}")
+            info!(target: LOG_TARGET, event = kind, "this site is no longer blind: {description}");
         }
         Event::Place { service, region, from, to, why } => {
             let description = format!("{service} in {region}: {from} -> {to}: {why}");
-            match to.is_bad() {
-                true => {
-                    warn!(target: LOG_TARGET, event = kind, %service, %region, %from, %to, "{description}")
-                }
-                false => {
-                    info!(target: LOG_TARGET, event = kind, %service, %region, %from, %to, "{description}")
-                }
+            if to.is_bad() {
+                warn!(target: LOG_TARGET, event = kind, %service, %region, %from, %to, "{description}");
+            } else {
+                info!(target: LOG_TARGET, event = kind, %service, %region, %from, %to, "{description}");
             }
         }
         Event::Duty { region, from, to } => {
@@ -69,7 +64,8 @@ pub(super) fn log(event: &Event) {
         Event::Answers { table, services } => {
             for answer in services.iter().take(NAMED_MAX) {
                 let regions: Vec<_> = answer.regions.iter().map(|(region, _)| region.as_str()).collect();
-                let (service, regions) = (&answer.service, regions.join("+"));
+                let service = &answer.service;
+                let regions = regions.join("+");
                 info!(target: LOG_TARGET, event = kind, table = table.0, %service, %regions, ttl = answer.ttl, "{service} answers {regions} with TTL {} s: {}", answer.ttl, answer.rule);
             }
             if services.len() > NAMED_MAX {
@@ -87,13 +83,14 @@ pub(super) fn log(event: &Event) {
         }
         Event::Alias { target, state, addresses, reason, .. } => {
             let addresses: Vec<_> = addresses.iter().map(ToString::to_string).collect();
-            let (state, addresses) = (state.as_str(), addresses.join(" "));
+            let state = state.as_str();
+            let addresses = addresses.join(" ");
             match state {
                 "current" => {
-                    info!(target: LOG_TARGET, event = kind, alias_target = %target, state, %addresses, "{target} has {addresses}")
+                    info!(target: LOG_TARGET, event = kind, alias_target = %target, state, %addresses, "{target} has {addresses}");
                 }
                 _ => {
-                    warn!(target: LOG_TARGET, event = kind, alias_target = %target, state, %addresses, "{}", describe_alias(target, state, &addresses, reason))
+                    warn!(target: LOG_TARGET, event = kind, alias_target = %target, state, %addresses, "{}", describe_alias(target, state, &addresses, reason));
                 }
             }
         }
@@ -111,7 +108,7 @@ pub(super) fn log(event: &Event) {
             info!(target: LOG_TARGET, event = kind, %zone, serial, "{zone} is version {serial}{change}");
         }
         Event::UpdateConflicts { conflicts } => {
-            conflicts.iter().for_each(|line| error!(target: LOG_TARGET, event = kind, "{line}"))
+            conflicts.iter().for_each(|line| error!(target: LOG_TARGET, event = kind, "{line}"));
         }
         Event::WildcardHidden { name, parent, wildcard } => warn!(
             target: LOG_TARGET, event = kind, %name,
@@ -144,7 +141,7 @@ pub(super) fn log(event: &Event) {
             info!(target: LOG_TARGET, event = kind, part = target.as_str(), owner, "{target}: released: {reason}");
         }
         Event::Pool { pool, description } => {
-            warn!(target: LOG_TARGET, event = kind, %pool, "pool {pool}: {description}")
+            warn!(target: LOG_TARGET, event = kind, %pool, "pool {pool}: {description}");
         }
         Event::Released { region, kind: override_kind, owner, reason } => {
             let owner = owner.as_deref().unwrap_or("time");
@@ -163,10 +160,10 @@ pub(super) fn log(event: &Event) {
             let description = description.replace('\n', " ");
             match what {
                 DatabaseEvent::Alert(alert) => {
-                    error!(target: LOG_TARGET, event = kind, %cluster, alert = alert.as_str(), "{description}")
+                    error!(target: LOG_TARGET, event = kind, %cluster, alert = alert.as_str(), "{description}");
                 }
                 DatabaseEvent::Resolved(alert) => {
-                    info!(target: LOG_TARGET, event = kind, %cluster, alert = alert.as_str(), "{description}")
+                    info!(target: LOG_TARGET, event = kind, %cluster, alert = alert.as_str(), "{description}");
                 }
                 DatabaseEvent::FenceUndone | DatabaseEvent::Superseded | DatabaseEvent::Loss => {
                     warn!(target: LOG_TARGET, event = kind, %cluster, "{description}");
@@ -175,10 +172,10 @@ pub(super) fn log(event: &Event) {
         }
         Event::Trigger { workflow, state, description } => match state.as_str() {
             "blocked" => {
-                warn!(target: LOG_TARGET, event = kind, %workflow, %state, "{workflow} must not start: {description}")
+                warn!(target: LOG_TARGET, event = kind, %workflow, %state, "{workflow} must not start: {description}");
             }
             _ => {
-                info!(target: LOG_TARGET, event = kind, %workflow, %state, "{workflow}: {state}: {description}")
+                info!(target: LOG_TARGET, event = kind, %workflow, %state, "{workflow}: {state}: {description}");
             }
         },
         Event::Leader { leads: true, site, epoch, .. } => {
@@ -191,10 +188,10 @@ pub(super) fn log(event: &Event) {
             warn!(target: LOG_TARGET, event = kind, %reason, "an order is dropped: {reason}");
         }
         Event::Sites { description, .. } => {
-            warn!(target: LOG_TARGET, event = kind, "{}", description.replace('\n', " "))
+            warn!(target: LOG_TARGET, event = kind, "{}", description.replace('\n', " "));
         }
         Event::Store { healthy: true, .. } => {
-            info!(target: LOG_TARGET, event = kind, "the store accepts writes again")
+            info!(target: LOG_TARGET, event = kind, "the store accepts writes again");
         }
         Event::Store { healthy: false, reason } => {
             error!(target: LOG_TARGET, event = kind, %reason, "the store accepts no writes; workflows are paused, DNS is still served: {reason}");

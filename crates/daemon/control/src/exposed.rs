@@ -70,8 +70,10 @@ fn places_of(status: &Value) -> Vec<String> {
 
 /// All addresses at these places, by family, and the names among them.
 async fn families(places: Vec<String>, resolvers: &[SocketAddr]) -> ([Resolved; 2], Vec<Name>) {
-    let (mut families, mut via) = ([const { Vec::new() }; 2], Vec::new());
-    let (mut ttl, mut trouble) = (TTL, None);
+    let mut families = [const { Vec::new() }; 2];
+    let mut via = Vec::new();
+    let mut ttl = TTL;
+    let mut trouble = None;
     for place in places {
         match place.parse::<IpAddr>() {
             Ok(address) => families[usize::from(address.is_ipv6())].push(address),

@@ -49,7 +49,8 @@ impl Fences {
 
     /// Asks every node of every database that a workflow may move, and rebuilds the bars if role changes are not armed.
     pub(super) fn start_round(&mut self, daemon: &Daemon, asked: Option<Asked>) {
-        let (now, setup) = (Clock.now(), daemon.setup());
+        let now = Clock.now();
+        let setup = daemon.setup();
         self.last = Some(now.mono);
         // While role changes are armed, a promotion may be changing the bars.
         let rebuilds = setup.config.store.etcd.is_some()
@@ -65,13 +66,14 @@ impl Fences {
         }
         let term = self.term;
         self.tasks.spawn(async move {
-            let (mut found, mut failure) = (Vec::new(), None);
+            let mut found = Vec::new();
+            let mut failure = None;
             while let Some(memories) = tasks.join_next().await {
                 match memories {
                     Ok(Ok(memories)) => found.extend(memories),
                     Ok(Err(why)) => failure = Some(why),
                     Err(broken) if rebuilds => {
-                        failure = Some(format!("rebuilding the bars panicked: {broken}"))
+                        failure = Some(format!("rebuilding the bars panicked: {broken}"));
                     }
                     Err(broken) => error!(%broken, "reading a database's fencing state panicked"),
                 }

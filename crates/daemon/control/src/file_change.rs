@@ -75,7 +75,8 @@ mod tests {
 
     #[test]
     fn a_change_is_read_when_it_was_seen_twice() {
-        let (loaded, mut state) = (stamps(1), FileChange::default());
+        let loaded = stamps(1);
+        let mut state = FileChange::default();
         let mut poll = |size, expected| assert_eq!(state.poll(&stamps(size), &loaded), expected, "{size}");
         poll(1, FileAction::Wait);
         poll(2, FileAction::Wait);
@@ -89,7 +90,8 @@ mod tests {
 
     #[test]
     fn invalid_files_are_read_once() {
-        let (loaded, mut state) = (stamps(1), FileChange::Refused(stamps(2)));
+        let loaded = stamps(1);
+        let mut state = FileChange::Refused(stamps(2));
         let mut poll = |size, expected| assert_eq!(state.poll(&stamps(size), &loaded), expected, "{size}");
         poll(2, FileAction::Wait);
         poll(2, FileAction::Wait);

@@ -435,8 +435,10 @@ impl WeakHandle {
     }
 
     pub(super) fn upgrade(&self) -> Option<Handle> {
-        let (inbox, serving) = (self.inbox.clone(), self.serving.clone());
-        let (tests, config) = (self.tests.clone(), self.config.clone());
+        let inbox = self.inbox.clone();
+        let serving = self.serving.clone();
+        let tests = self.tests.clone();
+        let config = self.config.clone();
         Some(Handle {
             messages: self.messages.upgrade()?,
             inbox,

@@ -106,7 +106,7 @@ impl KeyMaintenance {
             });
             // A site that is cut off cannot tell what the others serve.
             let is_informed = setup.config.store.shares_keys() && !daemon.storage().is_alone();
-            let lagging: HashMap<_, _> = lagging.filter(|_| is_informed).collect();
+            let lagging: HashMap<_, _> = if is_informed { lagging.collect() } else { HashMap::new() };
             (
                 setup,
                 in_force,
@@ -137,7 +137,8 @@ impl KeyMaintenance {
         let mut zones = Vec::new();
         // Keys of a zone that is not served cannot come into force; if they were lost, no new ones are made.
         let served = |zone: &ZoneFile| !setup.image.is_vacant(zone.name.as_wire());
-        let (site, secret) = (&setup.config.site.name, setup.config.store.etcd.as_ref());
+        let site = &setup.config.site.name;
+        let secret = setup.config.store.etcd.as_ref();
         let secret = secret.and_then(|etcd| etcd.secret.as_ref());
         for (zone, dnssec) in sys::signed_zones(&setup.config).filter(|(zone, _)| served(zone)) {
             let newest = shared.remove(&zone.name);
@@ -245,7 +246,9 @@ impl KeyMaintenance {
             let due = self.asked.get(&zone.name).is_none_or(|next| now.mono >= *next);
             if due && !zone.name.is_root() {
                 self.asked.insert(zone.name.clone(), now.mono + dnssec.ask_every);
-                let (name, dnssec, resolvers) = (zone.name.clone(), dnssec.clone(), config.resolvers.clone());
+                let name = zone.name.clone();
+                let dnssec = dnssec.clone();
+                let resolvers = config.resolvers.clone();
                 self.asking.spawn(async move {
                     let says = ask_parent(&name, &dnssec, resolvers).await;
                     (name, says)
@@ -278,7 +281,7 @@ impl KeyMaintenance {
                 None => warn!(event = "dnssec.parent_differs", %zone, "{why}"),
             },
             (None, Some(_)) => {
-                info!(event = "dnssec.keys_well", %zone, "the keys of {zone} have no problem any more")
+                info!(event = "dnssec.keys_well", %zone, "the keys of {zone} have no problem any more");
             }
             _ => {}
         }
@@ -331,7 +334,8 @@ impl ZoneTask {
                 let ring = self.read.map_or_else(KeyRing::new, |(ring, _)| ring);
                 let mut view = ZoneKeysView::of(&self.zone, &ring, &self.dnssec.policy, wall);
                 view.trouble = Some(why);
-                let (made, turns) = (Vec::new(), Vec::new());
+                let made = Vec::new();
+                let turns = Vec::new();
                 ZoneResult { view, keys: self.in_force, ring: None, made, turns, offer: None }
             }
         }

@@ -41,11 +41,13 @@ impl Notices {
 
     fn log(call: &Call, outcome: &Outcome) {
         let (kind, description) = outcome.kind_and_text();
-        let (execution, about, attempt) = (&call.execution, &call.stage, call.attempt);
+        let execution = &call.execution;
+        let about = &call.stage;
+        let attempt = call.attempt;
         match kind {
             "applied" => info!(event = "notice.told", %execution, %about, "{description}"),
             _ => {
-                warn!(event = "notice.failed", %execution, %about, attempt, "a notification was not delivered: {description}")
+                warn!(event = "notice.failed", %execution, %about, attempt, "a notification was not delivered: {description}");
             }
         }
     }

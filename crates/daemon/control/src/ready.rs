@@ -144,8 +144,8 @@ impl Tester {
         let (readiness, others) = tokio::join!(stages, others);
         let readiness = readiness?;
         if let Some((channels, store_doubt)) = others {
-            (self.connected, self.store_doubt) =
-                (Some((Arc::downgrade(&config), began + EVERY)), store_doubt);
+            self.connected = Some((Arc::downgrade(&config), began + EVERY));
+            self.store_doubt = store_doubt;
             weak.upgrade()?.channels_tested(ChannelTest::Connection, channels).await.ok()?;
         }
         self.log_changes(&readiness);
@@ -190,7 +190,10 @@ async fn doubt_about_store(config: &Config) -> Option<String> {
     let store =
         config.store.etcd.as_ref().filter(|it| it.endpoints.len() > 1 && !config.workflows.is_empty())?;
     let failures = etcd::Client::failed_members(store).await;
-    let first = failures.first().filter(|_| 2 * (failures.len() + 1) >= store.endpoints.len())?;
+    let first = failures.first()?;
+    if (2 * (failures.len() + 1) < store.endpoints.len()) {
+        return None;
+    }
     Some(format!("etcd has no member to spare, and one may be in that region: {first}"))
 }
 
@@ -201,7 +204,8 @@ async fn test_workflows(
     positions: &[usize],
     tests: &mut StageTests,
 ) -> Option<Vec<Readiness>> {
-    let (mut readiness, mut known) = (Vec::new(), BTreeMap::new());
+    let mut readiness = Vec::new();
+    let mut known = BTreeMap::new();
     for some in positions.chunks(PLANNED_AT_ONCE) {
         let some = some.to_vec();
         let plan = move |daemon: &Daemon, _: &_| {

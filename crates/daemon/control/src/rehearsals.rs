@@ -80,7 +80,8 @@ struct Rehearser {
 
 /// Runs until the daemon or the sender has ended.
 pub(super) async fn run(weak: &WeakHandle, mut tests: mpsc::Receiver<Tested>) -> Option<()> {
-    let (mut rehearser, mut tested) = (Rehearser::default(), tests.recv().await?);
+    let mut rehearser = Rehearser::default();
+    let mut tested = tests.recv().await?;
     loop {
         rehearser.round(weak, &tested).await?;
         for request in tested.requests.drain(..) {
@@ -88,7 +89,8 @@ pub(super) async fn run(weak: &WeakHandle, mut tests: mpsc::Receiver<Tested>) ->
             let _ = request.done.send(());
         }
         if let Ok(next) = tokio::time::timeout(POLL_EVERY, tests.recv()).await {
-            (tested, rehearser.facts) = (next?, None);
+            tested = next?;
+            rehearser.facts = None;
         }
     }
 }
@@ -118,8 +120,8 @@ impl Rehearser {
             return Some(());
         }
         self.facts = Some(facts.clone());
-        let (own, doubt) =
-            (self.own.as_ref().map(|it| Arc::clone(&it.rehearsals)), tested.store_doubt.clone());
+        let own = self.own.as_ref().map(|it| Arc::clone(&it.rehearsals));
+        let doubt = tested.store_doubt.clone();
         let combine = move || {
             Arc::new(facts.combine(&setup, own.as_deref().cloned().unwrap_or_default(), doubt.as_deref()))
         };
@@ -137,11 +139,14 @@ impl Rehearser {
         let Some(own) = self.own.as_ref().filter(|own| own.config.ptr_eq(&tested.config)) else {
             return true;
         };
-        let (now, has_changed) = (Clock.mono(), own.basis != *basis || own.stages != tested.stages);
-        match tested.requests.is_empty() {
-            true if has_changed => now >= own.rests_until.min(own.ended + AGE_MAX),
-            true => now >= own.rests_until.max(own.ended + AGE_MAX),
-            false => now >= own.rests_until || has_changed,
+        let now = Clock.mono();
+        let has_changed = own.basis != *basis || own.stages != tested.stages;
+        if !tested.requests.is_empty() {
+            now >= own.rests_until || has_changed
+        } else if has_changed {
+            now >= own.rests_until.min(own.ended + AGE_MAX)
+        } else {
+            now >= own.rests_until.max(own.ended + AGE_MAX)
         }
     }
 
@@ -157,12 +162,14 @@ impl Rehearser {
         if !is_tested(&setup, tested) {
             return Some(());
         }
-        let (began, stages) = (Clock.mono(), Arc::clone(&tested.stages));
+        let began = Clock.mono();
+        let stages = Arc::clone(&tested.stages);
         let work = move || rehearse(&setup, Some(Evidence { state: &state, tests: &stages, busy: &busy }));
         // A missing result counts as unknown.
         let rehearsals = Arc::new(in_background(work).await.unwrap_or_default());
         let ended = Clock.mono();
-        let (config, stages) = (tested.config.clone(), Arc::clone(&tested.stages));
+        let config = tested.config.clone();
+        let stages = Arc::clone(&tested.stages);
         self.own = Some(Own {
             rehearsals,
             config,
@@ -202,10 +209,12 @@ fn log_changes(before: Option<&Rehearsals>, after: &Rehearsals) {
         }
     }
     for (rehearsal, workflows) in alike {
-        let (workflows, result) = (listed(&Vec::from_iter(workflows)), rehearsal.label());
-        match rehearsal.is_broken() {
-            true => warn!(event = "workflow.rehearsed", %workflows, result, "{workflows}, {rehearsal}"),
-            false => info!(event = "workflow.rehearsed", %workflows, result, "{workflows}, {rehearsal}"),
+        let workflows = listed(&Vec::from_iter(workflows));
+        let result = rehearsal.label();
+        if rehearsal.is_broken() {
+            warn!(event = "workflow.rehearsed", %workflows, result, "{workflows}, {rehearsal}");
+        } else {
+            info!(event = "workflow.rehearsed", %workflows, result, "{workflows}, {rehearsal}");
         }
     }
 }

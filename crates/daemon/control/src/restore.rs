@@ -52,7 +52,8 @@ pub(super) fn open(
     on_event: impl FnMut(store::WriterEvent) + Send + 'static,
     now: Now,
 ) -> Result<Opened, StoreError> {
-    let (mut new, mut is_retryable) = (false, false);
+    let mut new = false;
+    let mut is_retryable = false;
     let mut converted = Ok(None);
     let opened = EmbeddedStore::open_with(directory, on_event, |contents| {
         new = contents.epoch == 1 && contents.state.is_empty();
@@ -125,8 +126,10 @@ fn plan_import(mode: StoreMode, contents: Contents<'_>, converted: &mut Converte
 fn imported(journal: &SharedJournal) -> ImportedJournal {
     let records = journal.records.iter().map(|workflow::Replayed { stamp, record, open }| {
         let threads = record.threads().into_iter().filter(|thread| *open || *thread != Thread::Opens);
-        let (index, epoch) = (stamp.token.index, stamp.token.epoch);
-        let (kind, body) = (record.kind().to_owned(), record.body());
+        let index = stamp.token.index;
+        let epoch = stamp.token.epoch;
+        let kind = record.kind().to_owned();
+        let body = record.body();
         (store::StoredRecord { index, epoch, at: stamp.at, kind, body }, threads.collect())
     });
     ImportedJournal { records: records.collect(), next: journal.next, epoch: journal.epoch }
@@ -165,7 +168,9 @@ struct Kept {
 /// Reads a store that cannot be opened for writing, unless another daemon owns it.
 fn read(directory: &Path, mode: StoreMode, converted: &mut Converted) -> Result<Kept, StoreError> {
     let reader = Reader::open(directory)?;
-    let (epoch, replay, state) = (reader.head()?.epoch + 1, reader.replay()?, reader.state()?);
+    let epoch = reader.head()?.epoch + 1;
+    let replay = reader.replay()?;
+    let state = reader.state()?;
     *converted = Ok(None);
     // A full disk must not hide the dynamic updates and quarantines that only the copy has.
     if let Some(import) = plan_import(mode, Contents { epoch, replay: &replay, state: &state }, converted)

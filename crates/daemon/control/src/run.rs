@@ -114,7 +114,8 @@ pub fn start(options: DaemonOptions) -> (Handle, JoinHandle<DaemonEnd>) {
     };
     let (updates, requests) = UpdateQueue::open();
     // The queues outlive a task that panics.
-    let (test_requests, requests) = (Arc::new(Mutex::new(test_requests)), Arc::new(Mutex::new(requests)));
+    let test_requests = Arc::new(Mutex::new(test_requests));
+    let requests = Arc::new(Mutex::new(requests));
     handle.keep_running("aliases", aliases::run);
     handle.keep_running("keys", keys::run);
     handle.keep_running("readiness", move |handle| ready::run(handle, Arc::clone(&test_requests)));
@@ -257,8 +258,8 @@ impl Control {
         self.notify_if_due();
         loop {
             let wake = self.wake.map(|at| at.since(Clock.mono()));
-            let (setup, image) =
-                (Arc::clone(self.daemon.setup()), Arc::clone(self.daemon.publisher().image()));
+            let setup = Arc::clone(self.daemon.setup());
+            let image = Arc::clone(self.daemon.publisher().image());
             tokio::select! {
                 count = inputs.reports.recv_many(&mut reports, REPORTS_MAX), if self.is_probing() => {
                     if count == 0 {
@@ -337,7 +338,8 @@ impl Control {
 fn publish(served: &ArcSwap<Table>, table: Arc<Table>) {
     let generation = served.load().generation();
     if table.generation() <= generation {
-        let (served, offered) = (generation.0, table.generation().0);
+        let served = generation.0;
+        let offered = table.generation().0;
         error!(served, offered, "a table that is not newer was refused");
         return;
     }

@@ -30,7 +30,7 @@ pub(super) async fn run(handle: Handle) {
                     info!(
                         event = "schedule.started",
                         workflow, "{workflow} starts, because {reason}: {message}"
-                    )
+                    );
                 }
                 Ok(Err(why)) => {
                     warn!(

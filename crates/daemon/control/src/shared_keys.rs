@@ -41,12 +41,14 @@ impl Sharing {
     pub(super) fn sync(&self, zone: &Name, dnssec: &Dnssec) -> Result<Option<Offer>, String> {
         let cipher = cipher(&self.secret)?;
         let directory = KeyDirectory::lock(&dnssec.directory)?;
-        let (ours, last) = (directory.bundle()?, directory.mark());
+        let ours = directory.bundle()?;
+        let last = directory.mark();
         let digest = ours.as_ref().map(|keys| cipher.digest(keys));
         let shared = self.newest.as_ref();
         let mut sync = KeySync::of(shared.map(|keys| &keys.mark), digest.as_deref(), last.as_ref());
         let has_changed = |digest: Option<&String>| digest != last.as_ref().map(|last| &last.digest);
-        if let Some((shared, ours)) = shared.zip(ours.as_ref()).filter(|_| sync == KeySync::Offer)
+        if let Some((shared, ours)) = shared.zip(ours.as_ref())
+            && sync == KeySync::Offer
             && has_changed(Some(&shared.mark.digest))
             && cipher.open(zone, shared).is_ok_and(|theirs| ours.ring.is_stand_in_for(&theirs.ring))
         {

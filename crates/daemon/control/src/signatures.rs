@@ -42,7 +42,9 @@ pub(super) async fn with_updates(
     let Some(old) = signed.as_ref().filter(|signed| signed.lags_by_more_than(INLINE_NAMES_MAX, image)) else {
         return signed;
     };
-    let (setup, image, keys) = (Arc::clone(setup), Arc::clone(image), Vec::from_iter(old.keys().cloned()));
+    let setup = Arc::clone(setup);
+    let image = Arc::clone(image);
+    let keys = Vec::from_iter(old.keys().cloned());
     spawn_blocking(move || sign_image(&setup, &image, &keys, None)).await.unwrap_or(signed)
 }
 
@@ -107,7 +109,8 @@ fn sign_with_threads(
             file.display()
         );
     }
-    let (count, took) = (signed.len(), Clock.mono().since(began));
+    let count = signed.len();
+    let took = Clock.mono().since(began);
     telemetry::signed(count, took, signed.renew_at());
     info!(
         event = "dnssec.signed", signatures = count, anew = newly_made, octets = signed.octets(), renewed = %signed.renew_at(),
@@ -200,7 +203,8 @@ impl Signatures {
                     if let Some(mut signed) =
                         signed.clone().filter(|it| it.lags_by_more_than(INLINE_NAMES_MAX, image))
                     {
-                        let (config, image) = (Arc::clone(&setup.config), Arc::clone(image));
+                        let config = Arc::clone(&setup.config);
+                        let image = Arc::clone(image);
                         self.work = Some(spawn_blocking(move || {
                             Arc::make_mut(&mut signed).follow(&image, &config.services);
                             (files, Some(signed))

@@ -24,7 +24,8 @@ impl Unmeasured {
     pub(super) fn log_changes(&mut self, daemon: &Daemon, now: Mono) {
         let config = &daemon.setup().config;
         let mut warned_before = std::mem::take(&mut self.0);
-        let (mut begun, mut over) = (0_usize, 0_usize);
+        let mut begun = 0_usize;
+        let mut over = 0_usize;
         let checks = config.checks.iter().filter(|(_, check)| check.pool.is_none());
         let checks = checks.map(|(id, _)| (id, Cow::from(&**config.checks.name(id))));
         // A pool counts as one check: that of the address that has been unknown for the longest time.
@@ -36,7 +37,8 @@ impl Unmeasured {
         });
         for (id, name) in checks.chain(pools) {
             let state = &daemon.senses().checks[id];
-            let (name, spec) = (&*name, &config.checks[id]);
+            let name = &*name;
+            let spec = &config.checks[id];
             let unknown = daemon.senses().unmeasured(config, id, now);
             match (unknown, warned_before.remove(name)) {
                 (Some(_), Some(since)) => drop(self.0.insert(name.to_owned(), since)),
@@ -55,7 +57,8 @@ impl Unmeasured {
                 (None, Some(since)) => {
                     over += 1;
                     if over <= NAMED_MAX {
-                        let (span, verdict) = (coarse(now.since(since)), state.verdict().as_str());
+                        let span = coarse(now.since(since));
+                        let verdict = state.verdict().as_str();
                         info!(
                             event = "check.measured",
                             check = name,

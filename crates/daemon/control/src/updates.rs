@@ -104,7 +104,8 @@ fn send(request: UpdateRequest, reply: &[u8], why: Option<(Cause, String)>) -> O
 pub(super) async fn run(handle: Handle, queue: Arc<Mutex<UpdateQueue>>) {
     let mut queue = queue.lock().await;
     let weak = WeakHandle::of(handle);
-    let (mut pending, mut requests) = (JoinSet::new(), Vec::new());
+    let mut pending = JoinSet::new();
+    let mut requests = Vec::new();
     let mut logged: HashMap<Cause, Instant> = HashMap::new();
     let mut log_refusal = |refused: Option<Refused>| {
         let Some(Refused { cause, text, zone, client }) = refused else { return };
@@ -115,25 +116,26 @@ pub(super) async fn run(handle: Handle, queue: Arc<Mutex<UpdateQueue>>) {
     };
     loop {
         tokio::select! {
-            Some(answered) = pending.join_next() => log_refusal(answered.ok().flatten()),
-            is_open = queue.take(&mut requests) => {
-                let Some(handle) = weak.upgrade().filter(|_| is_open) else { return };
-                let Ok(setup) = handle.query(|daemon, _| Arc::clone(daemon.setup())).await else { return };
-                if let dropped @ 1.. = queue.take_dropped() {
-                    let text = format!("overload: {dropped} updates were dropped without an answer");
-                    log_refusal(Some(Refused { cause: Cause::Overload, text, zone: String::new(), client: String::new() }));
-                }
-                for request in requests.drain(..) {
-                    match admit(request, &setup, pending.len()) {
-                        Err(refused) => log_refusal(refused),
-                        Ok((admitted, order)) => match submit(&handle, order).await {
-                            Ok(result) => drop(pending.spawn(finish(admitted, result, time_limit(&setup)))),
-                            Err(DaemonStopped) => return,
-                        },
+                    Some(answered) = pending.join_next() => log_refusal(answered.ok().flatten()),
+                    is_open = queue.take(&mut requests) => {
+                        let Some(handle) = weak.upgrade() else { return };
+        if !is_open { return }
+                        let Ok(setup) = handle.query(|daemon, _| Arc::clone(daemon.setup())).await else { return };
+                        if let dropped @ 1.. = queue.take_dropped() {
+                            let text = format!("overload: {dropped} updates were dropped without an answer");
+                            log_refusal(Some(Refused { cause: Cause::Overload, text, zone: String::new(), client: String::new() }));
+                        }
+                        for request in requests.drain(..) {
+                            match admit(request, &setup, pending.len()) {
+                                Err(refused) => log_refusal(refused),
+                                Ok((admitted, order)) => match submit(&handle, order).await {
+                                    Ok(result) => drop(pending.spawn(finish(admitted, result, time_limit(&setup)))),
+                                    Err(DaemonStopped) => return,
+                                },
+                            }
+                        }
                     }
                 }
-            }
-        }
     }
 }
 
@@ -167,7 +169,7 @@ fn admit(
     };
     let key = signer.as_ref().and_then(|signer| Name::from_wire(signer.key().name()).ok());
     // The source address of a datagram can be forged, unless the datagram is signed.
-    let address = Some(request.client).filter(|_| key.is_some() || request.is_over_connection());
+    let address = if key.is_some() || request.is_over_connection() { Some(request.client) } else { None };
     let sender = Sender { key, address };
     let apex = update_zone(&message).and_then(|zone| Name::from_wire(zone).ok()).unwrap_or_else(Name::root);
     let zone = setup.image.zone(apex.as_wire()).and_then(|zone| setup.config.zones.get(usize::from(zone)));
@@ -187,10 +189,12 @@ fn admit(
     }
     // An order may be written to etcd, which strangers must not be able to cause.
     if sender.key.is_none() && !zone.updates.iter().any(|rule| sender.is_subject_of(rule)) {
-        let why = match zone.updates.iter().any(|rule| rule.key.is_none()) {
-            true if sender.address.is_none() => "it is not signed, and permission by address needs TCP",
-            true => "it is not signed, and no `prefix` allows this client",
-            false => "it is not signed",
+        let why = if !zone.updates.iter().any(|rule| rule.key.is_none()) {
+            "it is not signed"
+        } else if sender.address.is_none() {
+            "it is not signed, and permission by address needs TCP"
+        } else {
+            "it is not signed, and no `prefix` allows this client"
         };
         return Err(admitted.answer(Rcode::REFUSED, Some((Cause::Unsigned, why.to_owned()))));
     }
@@ -213,7 +217,8 @@ fn bad_signature(error: TsigError, tsig: &Tsig, keys: &TsigKeys, now: u64) -> (C
     match (error, keys.find(&tsig.key)) {
         (TsigError::BadKey, None) => (Cause::UnknownKey, format!("the key {key} is not listed under `keys`")),
         (TsigError::BadKey, Some(ours)) => {
-            let (theirs, ours) = (ShowName(&tsig.algorithm), ShowName(ours.algorithm()));
+            let theirs = ShowName(&tsig.algorithm);
+            let ours = ShowName(ours.algorithm());
             (
                 Cause::WrongAlgorithm,
                 format!("it is signed with the algorithm {theirs} but the key {key} has {ours}"),

@@ -44,7 +44,7 @@ impl Followed {
         Self {
             named: named(zone),
             files,
-            loaded: loaded.into_iter().filter(|_| is_loaded).collect(),
+            loaded: if is_loaded { loaded.into_iter().collect() } else { Default::default() },
             change: FileChange::default(),
             warn_at: None,
         }
@@ -76,13 +76,16 @@ impl ZoneFiles {
         let files: Vec<PathBuf> = self.zones.values().flat_map(|followed| followed.files.clone()).collect();
         self.open = self.open.take().or_else(|| OpenFiles::new().ok());
         let open = self.open.as_mut().map(|open| open.among(files.iter())).unwrap_or_default();
-        let (mut due, now) = (Vec::new(), Clock.mono());
+        let mut due = Vec::new();
+        let now = Clock.mono();
         for zone in zones() {
             let Some(followed) = self.zones.get_mut(&zone.name) else { continue };
             // Half of a zone file can be a valid zone.
             if let Some(file) = followed.files.iter().find(|file| open.contains(file.as_path())) {
                 if now >= *followed.warn_at.get_or_insert(now + OPEN_MAX) {
-                    let (zone, file, span) = (&zone.name, file.display(), show_span(OPEN_MAX));
+                    let zone = &zone.name;
+                    let file = file.display();
+                    let span = show_span(OPEN_MAX);
                     warn!(
                         event = "zone.still_open", %zone,
                         "{zone} is not reloaded, because a writer has had {file} open for more than {span}; \
@@ -106,9 +109,11 @@ impl ZoneFiles {
     /// Notes that the files of a zone were read.
     fn read(&mut self, name: &Name, seen: Stamps, is_valid: bool) {
         let Some(followed) = self.zones.get_mut(name) else { return };
-        match is_valid {
-            true => (followed.loaded, followed.change) = (seen, FileChange::Loaded),
-            false => followed.change = FileChange::Refused(seen),
+        if is_valid {
+            followed.loaded = seen;
+            followed.change = FileChange::Loaded;
+        } else {
+            followed.change = FileChange::Refused(seen);
         }
     }
 }

@@ -279,9 +279,11 @@ impl Daemon {
         }
         let balancer = Balancer::restored(&state);
         traffic.set_allowances(balancer.allowances(config));
-        let (nodes, notices) = (Nodes::new(&state), Notices::new(&state));
+        let nodes = Nodes::new(&state);
+        let notices = Notices::new(&state);
         let arming = Arming::new(&state, head);
-        let (answers, anycast) = (Answers::restored(&state), Anycast::restored(&state));
+        let answers = Answers::restored(&state);
+        let anycast = Anycast::restored(&state);
         let off = value(&state, StateKey::Automation);
         let positions = Positions::restored(&setup, &state);
         let drains = Drains::restored(&state);
@@ -388,7 +390,8 @@ impl Daemon {
         by: Option<By>,
     ) {
         let image = image.with_updates(self.updates.stored());
-        let (old, new) = (Arc::clone(&self.setup.config), Arc::clone(&setup.config));
+        let old = Arc::clone(&self.setup.config);
+        let new = Arc::clone(&setup.config);
         park(&self.senses, &self.traffic, &mut self.parked, &old, &new);
         self.heartbeats.clear();
         self.notices.channels.reconfigure(&old, &new);
@@ -446,10 +449,12 @@ impl Daemon {
     pub fn redeclare(&mut self, setup: Arc<Setup>, image: &Arc<Image>) {
         debug_assert!(Arc::ptr_eq(self.setup.file_config(), setup.file_config()));
         let image = image.with_updates(self.updates.stored());
-        let (old, new) = (Arc::clone(&self.setup.config), Arc::clone(&setup.config));
+        let old = Arc::clone(&self.setup.config);
+        let new = Arc::clone(&setup.config);
         park(&self.senses, &self.traffic, &mut self.parked, &old, &new);
         forget_deleted(&self.traffic, &mut self.parked, &mut self.storage, &old, &new);
-        let (dials, parked) = (dials_in_force(&self.setup, &self.traffic, &self.parked), &self.parked);
+        let dials = dials_in_force(&self.setup, &self.traffic, &self.parked);
+        let parked = &self.parked;
         self.traffic.redeclare(&old, &new, |service| value(parked, StateKey::Service(service)));
         self.parked.retain(|key, _| is_unknown_to(&new, StateKey::parse(key)));
         self.aliases.reconfigured(&setup, &image);

@@ -415,9 +415,9 @@ impl Event {
         let mut octets = ANSWERS_OCTETS_MAX;
         for answer in services.iter().filter(|answer| !answer.only_ttl) {
             octets += answer.octets();
-            match records.last_mut().filter(|_| octets <= ANSWERS_OCTETS_MAX) {
-                Some(record) => record.push(answer.clone()),
-                None => {
+            match records.last_mut() {
+                Some(record) if octets <= ANSWERS_OCTETS_MAX => record.push(answer.clone()),
+                _ => {
                     records.push(vec![answer.clone()]);
                     octets = answer.octets();
                 }

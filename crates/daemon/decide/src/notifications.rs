@@ -140,7 +140,9 @@ impl Notices {
         let told: Vec<_> = before.delivered.into_iter().filter(|(about, _)| is_own(about)).collect();
         self.pending = before.pending.into_iter().filter(|((about, ..), _)| is_own(about)).collect();
         self.delivered.extend(told);
-        (self.channels, self.audiences, self.paces) = (before.channels, before.audiences, before.paces);
+        self.channels = before.channels;
+        self.audiences = before.audiences;
+        self.paces = before.paces;
     }
 
     /// Whether a message about an execution was sent, or is being sent.

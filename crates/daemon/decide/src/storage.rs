@@ -95,7 +95,8 @@ impl Storage {
     /// Continues the tokens from the newest write in this site's copy.
     pub(crate) fn follow_head(&mut self) {
         if let Some(head) = self.shared_head() {
-            (self.epoch, self.head) = (head.epoch, head.next.saturating_sub(1));
+            self.epoch = head.epoch;
+            self.head = head.next.saturating_sub(1);
         }
     }
 

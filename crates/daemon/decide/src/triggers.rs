@@ -116,7 +116,8 @@ impl Triggers {
         let mut lines = Vec::new();
         for position in 0..self.all().len() {
             let watch = &self.all()[position];
-            let (trigger, workflow) = (watch.trigger(setup), &setup.workflows[watch.workflow]);
+            let trigger = watch.trigger(setup);
+            let workflow = &setup.workflows[watch.workflow];
             let (TriggerState::Holding { occasion, .. } | TriggerState::Blocked { occasion, .. }) =
                 watch.state
             else {
@@ -125,7 +126,8 @@ impl Triggers {
             if occasion == 0 || arming.has_seen_serving(trigger.region) {
                 continue;
             }
-            let (workflow, region) = (&workflow.name, setup.config.regions.name(trigger.region));
+            let workflow = &workflow.name;
+            let region = setup.config.regions.name(trigger.region);
             self.get_mut(position).skip_turn(setup, engine, storage);
             lines.push(format!(
                 "`{workflow}` will not start for the current health of {region}, because it may have run already. If it has not, start it with `pointsman workflow run`"

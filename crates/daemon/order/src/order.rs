@@ -29,17 +29,19 @@ impl Order {
     /// What the order does, with the flags that its owner need not give. Users of the control socket may override every
     /// guard, and their scripts from earlier releases lack the flag for a dial that bypasses an approval.
     pub fn with_implied_flags(&self) -> OrderKind {
-        match Identity::parse(&self.owner).has_credential() {
-            true => self.what.clone(),
-            false => self.what.clone().overriding(OrderGuard::Unapproved),
+        if Identity::parse(&self.owner).has_credential() {
+            self.what.clone()
+        } else {
+            self.what.clone().overriding(OrderGuard::Unapproved)
         }
     }
 
     /// Refuses an order without an owner or a reason.
     pub fn check_signed(&self) -> Result<(), Refused> {
-        match self.reason.trim().is_empty() || self.owner.trim().is_empty() {
-            true => Err(RefusedKind::Invalid.because("an order needs an owner and a reason")),
-            false => Ok(()),
+        if self.reason.trim().is_empty() || self.owner.trim().is_empty() {
+            Err(RefusedKind::Invalid.because("an order needs an owner and a reason"))
+        } else {
+            Ok(())
         }
     }
 }

@@ -179,7 +179,7 @@ impl Revocations {
             {
                 caveats.push(format!(
                     "{name} keeps other credentials or single sign-on: `--person {name}` revokes all"
-                ))
+                ));
             }
             _ => {}
         }

@@ -109,12 +109,13 @@ pub fn report<'a>(execution: ExecutionView, records: impl Iterator<Item = Journa
     }
     let Timeline { broke, known, ttl, mut steps, .. } = timeline;
     let incident = execution.incident.clone().unwrap_or_default();
-    let (broke, known, ttl) =
-        (broke.into_iter().chain(incident.broke).min(), known.or(incident.known), ttl.or(incident.ttl));
+    let broke = broke.into_iter().chain(incident.broke).min();
+    let known = known.or(incident.known);
+    let ttl = ttl.or(incident.ttl);
     let moves = execution.moves.iter().filter(|moved| matches!(moved.what, Moved::Service(_)));
     let moved =
         moves.map(|moved| moved.done).collect::<Option<Vec<_>>>().and_then(|done| done.into_iter().max());
-    let ttl = ttl.filter(|_| moved.is_some());
+    let ttl = if moved.is_some() { ttl } else { None };
     steps.sort_by_key(|step| step.at);
     // The timeline begins with the first failure that persisted. Earlier, transient failures are left out.
     let begins = broke.map_or(execution.started, |broke| broke.min(execution.started));
@@ -229,9 +230,10 @@ impl<'e> Timeline<'e> {
     }
 
     fn fails(&mut self, at: Timestamp, what: &str, fails: bool) {
-        match fails {
-            true => drop(self.failing.entry(what.to_owned()).or_insert(at)),
-            false => drop(self.failing.remove(what)),
+        if fails {
+            self.failing.entry(what.to_owned()).or_insert(at);
+        } else {
+            self.failing.remove(what);
         }
     }
 
@@ -301,7 +303,7 @@ impl<'e> Timeline<'e> {
             }
             Event::Blind { description, .. } => self.add_entry(at, "this site", description.clone()),
             Event::Leader { leads: true, site, .. } => {
-                self.add_entry(at, site, "becomes the leader site".to_owned())
+                self.add_entry(at, site, "becomes the leader site".to_owned());
             }
             _ => {}
         }

@@ -101,7 +101,8 @@ impl<'a> Builder<'a> {
 
     fn pool(&self, pool: &Pool, is_listed: impl Fn(AddressState) -> bool) -> PoolView {
         let config = &self.daemon.setup().config;
-        let (mut addresses, mut usable) = (Vec::new(), 0);
+        let mut addresses = Vec::new();
+        let mut usable = 0;
         for member @ &PoolMember { address, weight, .. } in &pool.members {
             let state = self.state(pool, member);
             let is_tested = !self.daemon.senses().pools[pool.id].untested.contains(&address);
@@ -148,7 +149,8 @@ impl<'a> Builder<'a> {
 
     fn why(&self, pool: &Pool, member: &PoolMember) -> String {
         let senses = self.daemon.senses();
-        let (health, check) = (&senses.pools[pool.id], &senses.checks[member.check]);
+        let health = &senses.pools[pool.id];
+        let check = &senses.checks[member.check];
         let found = if senses.self_check.blind().is_some() {
             "this site is blind, so the last verdict stays".to_owned()
         } else if self.is_unmeasurable(member) {

@@ -30,10 +30,8 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
         here.map(|obligation| format!("{} (obligation {})", obligation.what, obligation.id)).collect()
     };
     let mut regions = views::regions(config, daemon.senses(), daemon.traffic(), obligations, now);
-    let (mut steering, mut forecasts) = (
-        daemon.balancer().steering_views(daemon.setup(), daemon.traffic()).into_iter(),
-        daemon.balancer().loss_forecasts(daemon.situation(), now.mono),
-    );
+    let mut steering = daemon.balancer().steering_views(daemon.setup(), daemon.traffic()).into_iter();
+    let mut forecasts = daemon.balancer().loss_forecasts(daemon.situation(), now.mono);
     for (id, region) in config.regions.ids().zip(&mut regions) {
         region.steering = steering.next();
         region.forecast = forecasts.extract_if(.., |it| it.lost == [region.name.as_str()]).next();
@@ -50,6 +48,7 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
     }
     let situation = daemon.situation();
     let drilled = situation.drilled(now.wall);
+    let disk_trouble = if daemon.storage().is_shared() { daemon.storage().disk_trouble() } else { None };
     view::Status {
         site: config.site.name.clone(),
         sites: daemon.site_views(),
@@ -74,11 +73,7 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
         protection: daemon.oversight().protection(),
         stalls: daemon.triggers().stalls(daemon.situation(), now),
         store_usage: daemon.storage().store_usage(),
-        disk_trouble: daemon
-            .storage()
-            .disk_trouble()
-            .filter(|_| daemon.storage().is_shared())
-            .map(str::to_owned),
+        disk_trouble: disk_trouble.map(str::to_owned),
         listener_faults: daemon.reported().listener_faults().to_vec(),
         store_behind: daemon.storage().store_summary(now),
         shared_state: daemon.storage().knowledge().cloned(),
@@ -265,7 +260,8 @@ fn explain_alias(daemon: &Daemon, name: &Name) -> Option<view::ServiceView> {
 
 /// What is answered to a client whose view has its own records for a name, or for the target of its ALIAS record.
 fn explain_view(daemon: &Daemon, name: &Name, client: &Prefix) -> Option<view::ServiceView> {
-    let (image, labels) = (daemon.publisher().image(), daemon.table()?.labels(client.first()));
+    let image = daemon.publisher().image();
+    let labels = daemon.table()?.labels(client.first());
     let node = match image.locate_for(labels, name.as_wire(), false) {
         Found::Node(node) => Some(node),
         _ => None,
@@ -286,9 +282,11 @@ fn update_problems(daemon: &Daemon, image: &Image, apex: &Name) -> Vec<String> {
     let zone = image.zone(apex.as_wire()).filter(|zone| image.names_in_conflict(*zone) > 0);
     let mut problems = zone.map(|zone| pointsman_decide::conflicts(image, zone)).unwrap_or_default();
     let is_split = image.updates().get(apex.as_wire()).is_some_and(|zone| zone.format == Format::KeyPerSet);
-    let outdated = daemon.storage().outdated_sites().into_iter().filter(|_| is_split);
+    let outdated = if is_split { daemon.storage().outdated_sites() } else { Default::default() };
     problems.extend(
-        outdated.map(|site| format!("the release at {site} cannot read the updates of {apex}: upgrade it")),
+        outdated
+            .into_iter()
+            .map(|site| format!("the release at {site} cannot read the updates of {apex}: upgrade it")),
     );
     problems
 }

@@ -130,9 +130,8 @@ pub(crate) fn way_out(daemon: &Daemon, service: ServiceId, region: RegionId, now
         return None;
     }
     let by_workflow = moving.iter().find_map(|(_, workflow)| situation.way_by(workflow, region, now).ok());
-    by_workflow
-        .filter(|_| situation.automation().enabled)
-        .or_else(|| situation.way_by_dial(service, region, now).ok())
+    let by_workflow = if situation.automation().enabled { by_workflow } else { None };
+    by_workflow.or_else(|| situation.way_by_dial(service, region, now).ok())
 }
 
 /// Regions that are healthy again, and that some service uses only after `region release`.

@@ -183,6 +183,7 @@ fn proof_view(proof: &Linearizable, now: Now) -> ProofView {
         LinearizableResult::Hung => ("hung", "no response within its time limit"),
         LinearizableResult::Unmeasured(why) => ("unmeasured", why.as_str()),
     };
-    let (result, reason) = (result.to_owned(), legible(reason).into_owned());
+    let result = result.to_owned();
+    let reason = legible(reason).into_owned();
     ProofView { result, reason, age: now.mono.since(proof.at).as_secs_f64() }
 }

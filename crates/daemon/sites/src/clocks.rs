@@ -51,7 +51,9 @@ impl Clocks {
 
     /// Starts a new round of measurements, because this site has joined the store.
     pub(super) fn measure(&mut self, now: Mono) {
-        (self.asks, self.joined, self.published) = (true, now, None);
+        self.asks = true;
+        self.joined = now;
+        self.published = None;
     }
 
     /// Whether readings that this site has asked for on joining may still be on their way.
@@ -65,7 +67,9 @@ impl Clocks {
         let step = now.wall.duration_since(anchor.wall + now.mono.since(anchor.mono));
         (step.abs() > UNCERTAINTY).then(|| {
             self.offsets.values_mut().for_each(|offset| *offset -= millis(step));
-            (self.anchor, self.changed, self.asks) = (Some(now), true, true);
+            self.anchor = Some(now);
+            self.changed = true;
+            self.asks = true;
             step
         })
     }
@@ -88,7 +92,8 @@ impl Clocks {
     pub(super) fn publish(&mut self, now: Now) -> Option<Reading> {
         let pause = EVERY[usize::from(!(self.asks || self.is_asked))];
         self.published.is_none_or(|at| now.mono.since(at) >= pause).then(|| {
-            (self.published, self.is_asked) = (Some(now.mono), false);
+            self.published = Some(now.mono);
+            self.is_asked = false;
             Reading { at: now.wall, asks: std::mem::take(&mut self.asks) }
         })
     }
@@ -111,14 +116,10 @@ impl Clocks {
     /// The current time by another site's clock. For a site that was never measured the slowest clock counts, so that
     /// nothing ends early.
     pub(super) fn now_at(&self, site: &str, now: Now) -> Now {
-        let skew = match self.offsets.contains_key(site) {
-            true => self.skew(site),
-            false => self
-                .offsets
-                .keys()
-                .filter_map(|site| self.skew(site))
-                .filter(SignedDuration::is_negative)
-                .min(),
+        let skew = if self.offsets.contains_key(site) {
+            self.skew(site)
+        } else {
+            self.offsets.keys().filter_map(|site| self.skew(site)).filter(SignedDuration::is_negative).min()
         };
         Now { wall: shifted(now.wall, skew.unwrap_or_default()), ..now }
     }
@@ -158,11 +159,13 @@ mod tests {
 
     #[test]
     fn sites_with_a_constant_skew_stop_asking_each_other() {
-        let (mut one, mut other) = (Clocks::default(), Clocks::default());
+        let mut one = Clocks::default();
+        let mut other = Clocks::default();
         one.measure(Mono::default());
         let mut readings = 0;
         for second in 0..3000 {
-            let (here, there) = (at(second, second.cast_signed()), at(second, 500 + second.cast_signed()));
+            let here = at(second, second.cast_signed());
+            let there = at(second, 500 + second.cast_signed());
             readings += one.publish(here).map(|reading| other.hear("one", reading, there)).iter().count();
             readings += other.publish(there).map(|reading| one.hear("other", reading, here)).iter().count();
         }

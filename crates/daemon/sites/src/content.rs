@@ -143,7 +143,10 @@ impl Content {
 
     /// Identifies the content; `None` if it is empty or incomplete.
     pub(super) fn version(&self) -> Option<Version> {
-        let head = self.head().filter(|_| self.text(StateKey::Filling).is_none())?;
+        let head = self.head()?;
+        if self.text(StateKey::Filling).is_some() {
+            return None;
+        }
         Some(Version { head, lineage: self.get(StateKey::Lineage) })
     }
 

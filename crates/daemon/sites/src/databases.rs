@@ -15,9 +15,10 @@ pub(super) struct GuardKeys(BTreeSet<String>);
 
 impl GuardKeys {
     pub(super) fn note(&mut self, key: &str, exists: bool) {
-        match exists {
-            true => self.0.insert(key.to_owned()),
-            false => self.0.remove(key),
+        if exists {
+            self.0.insert(key.to_owned())
+        } else {
+            self.0.remove(key)
         };
     }
 

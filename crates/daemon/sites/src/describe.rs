@@ -25,7 +25,10 @@ impl Sites {
 
     /// What the shared store has while the sites are recovering.
     pub fn store_summary(&self, now: Now) -> Option<String> {
-        let recovery = self.recovery.as_ref().filter(|_| self.is_recovering())?;
+        let recovery = self.recovery.as_ref()?;
+        if !self.is_recovering() {
+            return None;
+        }
         Some(summary(&recovery.store, now))
     }
 
@@ -41,7 +44,10 @@ impl Sites {
     }
 
     fn other_leader(&self) -> Option<(&String, &SiteReport)> {
-        self.peers.reports.get_key_value(&self.leader().filter(|_| !self.leads())?)
+        if self.leads() {
+            return None;
+        }
+        self.peers.reports.get_key_value(&self.leader()?)
     }
 
     /// Whether another site leads and cannot run this workflow or trigger.
@@ -89,7 +95,10 @@ impl Sites {
 
     /// Why the sites that are connected now could not agree on the loss of a region; `None` if they could.
     pub fn lacks_voters(&self, config: &Config, region: RegionId) -> Option<String> {
-        let spare = spare_sites(config, region).filter(|_| self.cut_off().is_none())?;
+        let spare = spare_sites(config, region)?;
+        if self.cut_off().is_some() {
+            return None;
+        }
         let outside = config.sites.iter().filter(|site| config.site_regions.get(*site) != Some(&region));
         let is_absent = |site: &&String| match self.peers.reports.get(*site) {
             Some(report) => report.blind.is_some() || self.reaches_only(config, report, region),
@@ -97,7 +106,8 @@ impl Sites {
         };
         let absent: Vec<&String> = outside.filter(is_absent).collect();
         (absent.len() > spare).then(|| {
-            let (name, needed) = (config.regions.name(region), config.evidence);
+            let name = config.regions.name(region);
+            let needed = config.evidence;
             format!(
                 "the loss of {name} would start nothing: {needed} sites outside it must agree, and too few are left (disconnected, blind, or cut off from the other regions: {})",
                 listed(&absent)
@@ -141,7 +151,7 @@ impl Sites {
             if report.is_some_and(|it| !it.reads_part_drains) && self.stored_drains().next().is_some() {
                 differs.push("its release ignores the drains of addresses and single services".to_owned());
             }
-            if let Some(report) = report.filter(|_| !here) {
+            if !here && let Some(report) = report {
                 for (service, answers) in &report.answers {
                     if own.answers.get(service).is_some_and(|here| here != answers) {
                         let answers = if answers.is_empty() { "no region" } else { answers };
@@ -160,7 +170,7 @@ impl Sites {
                 leads: leader.as_ref() == Some(name),
                 region,
                 connected: report.is_some() && (!here || self.alone().is_none()),
-                away_since: self.peers.away.get(name).copied().filter(|_| !here),
+                away_since: if here { None } else { self.peers.away.get(name).copied() },
                 serving: report.is_some_and(|report| report.serving),
                 is_witness: config.observers.contains(name),
                 anycast: report.and_then(|report| report.anycast),

@@ -121,9 +121,10 @@ pub fn convert(
             // The first release did not record when sharing began.
             None => last_write > copy.last_write(),
         };
-        kind = match is_stale {
-            true => ConversionKind::DiscardStale,
-            false => ConversionKind::Export(copy.export(&local, epoch, &mut changes)?),
+        kind = if is_stale {
+            ConversionKind::DiscardStale
+        } else {
+            ConversionKind::Export(copy.export(&local, epoch, &mut changes)?)
         };
     }
     Ok(Some(Conversion { state: changes.into_iter().collect(), kind }))
@@ -153,8 +154,8 @@ impl SharedCopy {
                 content.insert(shared_key.to_owned(), parse(key, value)?);
             }
         }
-        let (head, records) =
-            (get(&content, Key::HEAD)?.unwrap_or_default(), replay(&content, BTreeMap::new())?);
+        let head = get(&content, Key::HEAD)?.unwrap_or_default();
+        let records = replay(&content, BTreeMap::new())?;
         let state =
             content.into_iter().filter_map(|(key, text)| Some((key.strip_prefix(STATE)?.to_owned(), text)));
         Ok(Self { head, state: state.collect(), records })

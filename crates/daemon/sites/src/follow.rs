@@ -195,7 +195,7 @@ impl Sites {
             self.peers.away.entry(site.to_owned()).or_insert(now);
             return Vec::new();
         };
-        let before = self.peers.reports.get(site).filter(|_| site != self.name);
+        let before = if site == self.name { None } else { self.peers.reports.get(site) };
         let lost = before.map(|before| report.lost_since(before)).unwrap_or_default();
         self.peers.tables.insert(site.to_owned(), report.table);
         self.peers.reports.insert(site.to_owned(), report);
@@ -219,12 +219,15 @@ impl Sites {
         // Old reports would be shown as the current state of the other sites.
         self.peers.reports.clear();
         self.was_away = true;
-        (self.link, self.usage) = (Link::Alone { why }, None);
+        self.link = Link::Alone { why };
+        self.usage = None;
     }
 
     /// Begins again with the store's whole content. Returns the keys that are bound to leases.
     pub fn join(&mut self, config: &Config, content: BTreeMap<String, String>, now: Now) -> Changes {
-        (self.link, self.leader, self.last_report) = (Link::Follows, None, None);
+        self.link = Link::Follows;
+        self.leader = None;
+        self.last_report = None;
         self.guards = Default::default();
         self.peers.applied.clear();
         self.peers.offers.clear();

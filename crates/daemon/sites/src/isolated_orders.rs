@@ -179,7 +179,8 @@ mod tests {
     use super::*;
 
     fn stamp(site: &str, second: i64, index: u64) -> OrderStamp {
-        let (at, token) = (Timestamp::from_second(second).unwrap(), Some(Token { epoch: 1, index }));
+        let at = Timestamp::from_second(second).unwrap();
+        let token = Some(Token { epoch: 1, index });
         OrderStamp { owner: "ada".to_owned(), site: site.to_owned(), at, token, ended_because: None }
     }
 
@@ -194,7 +195,8 @@ mod tests {
 
     #[test]
     fn the_later_order_wins_by_corrected_time() {
-        let (base, rival) = (stored(&stamp("a", 0, 1)), stamp("a", 100, 2));
+        let base = stored(&stamp("a", 0, 1));
+        let rival = stamp("a", 100, 2);
         let of = |site, second| precedence(&stamp(site, second, 0), Some(&base), &stored(&rival), offset);
         let other = || Some(rival.clone());
         assert_eq!(of("b", 102), Precedence::Wins(other()));

@@ -135,9 +135,10 @@ impl Journal {
 
 /// Removes a record of a thread. One that is not in the store yet is simply not written.
 fn forget(thread: u64, index: u64, first: u64, changes: &mut BTreeMap<String, Option<String>>) {
-    match index >= first {
-        true => drop(changes.remove(&key(thread, index))),
-        false => drop(changes.insert(key(thread, index), None)),
+    if index >= first {
+        changes.remove(&key(thread, index));
+    } else {
+        changes.insert(key(thread, index), None);
     }
 }
 
@@ -226,7 +227,8 @@ mod tests {
     fn keeps_what_a_restart_needs() {
         let mut rng = fastrand::Rng::with_seed(7);
         for _ in 0..300 {
-            let (mut content, mut journal) = (BTreeMap::new(), Journal { next: 1, ..Journal::default() });
+            let mut content = BTreeMap::new();
+            let mut journal = Journal { next: 1, ..Journal::default() };
             let mut whole: BTreeMap<u64, BTreeSet<u64>> = BTreeMap::new();
             let mut closed = BTreeSet::new();
             for _ in 0..rng.usize(1..20) {
@@ -236,7 +238,8 @@ mod tests {
                     let known: Vec<u64> = whole.keys().copied().collect();
                     let mut threads = Vec::new();
                     if let Some(thread) = rng.choice(&known).copied() {
-                        let (kind, records) = (rng.u8(0..6), whole.get_mut(&thread).unwrap());
+                        let kind = rng.u8(0..6);
+                        let records = whole.get_mut(&thread).unwrap();
                         match kind {
                             0 => {
                                 threads.push(Thread::Closes(thread));

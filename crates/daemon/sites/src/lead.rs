@@ -43,7 +43,7 @@ pub struct Term {
 impl Sites {
     /// Takes the leader's write, if the copy has received it.
     pub fn take_written(&mut self) -> Option<Written> {
-        let head = self.head().filter(|_| self.leads());
+        let head = if self.leads() { self.head() } else { None };
         self.writing.take_if(|writing| Some(*writing) == head)?;
         self.outbox.trouble(None);
         self.outbox.stored()
@@ -90,7 +90,9 @@ impl Sites {
         let head = version.head.next.saturating_sub(1);
         self.journal = Journal::of(self.copy.iter().map(|(key, _)| key), head + 1);
         self.sent = Content::of(self.copy.states().map(|(key, text)| (key.shared(), text.to_owned())));
-        (self.link, self.outbox, self.writing) = (Link::Leads, Outbox::limited(VALUES_MAX), None);
+        self.link = Link::Leads;
+        self.outbox = Outbox::limited(VALUES_MAX);
+        self.writing = None;
         self.share(StateKey::Lineage, Some(&version.continued(epoch, rng.u64(..))));
         self.share(StateKey::Ahead, Some(&ahead));
         // Other sites must find these two with the first head of this term.
@@ -110,7 +112,9 @@ impl Sites {
     pub fn end_term(&mut self, epoch: u64, why: &str, now: Now) -> LocalWrite {
         let outbox = std::mem::take(&mut self.outbox);
         self.spread.clear();
-        (self.link, self.sent, self.writing) = (Link::Follows, Content::default(), None);
+        self.link = Link::Follows;
+        self.sent = Content::default();
+        self.writing = None;
         self.orders.end_term(epoch, outbox, why);
         self.ask_for_owed(now);
         self.keep_owed()
@@ -129,7 +133,7 @@ impl Sites {
 
     /// At the leader: the outcomes of calls that earlier leaders could not journal.
     pub fn late_outcomes(&self) -> impl Iterator<Item = &LateOutcome> {
-        self.outcomes.all().filter(|_| self.leads())
+        self.leads().then(|| self.outcomes.all()).into_iter().flatten()
     }
 
     /// Queues the overrides and dials that have changed.
@@ -143,7 +147,8 @@ impl Sites {
             self.share(StateKey::Drain(target.as_str()), traffic.drains().get(&target));
         }
         for service in config.services.ids() {
-            let (name, (dial, left)) = (config.services.name(service), traffic.ordered(service));
+            let name = config.services.name(service);
+            let (dial, left) = traffic.ordered(service);
             let stored = self.dials.applying_to(config, service);
             let token = stored.and_then(|stored| stored.dial.as_ref()).map(|dial| dial.token);
             // A site that cannot follow a dial has kept an older one.

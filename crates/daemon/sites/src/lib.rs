@@ -232,7 +232,8 @@ impl Sites {
         let copy = state.iter().filter_map(|(key, value)| {
             Some((key.strip_prefix(COPY)?.to_owned(), value.as_str()?.to_owned()))
         });
-        let (mut copy, embedded) = (Content::of(copy), Head { epoch, write: 0, next: head + 1 });
+        let mut copy = Content::of(copy);
+        let embedded = Head { epoch, write: 0, next: head + 1 };
         if copy.head().is_none() {
             copy = Content::from_embedded(state, replayed, embedded);
         }
@@ -288,7 +289,7 @@ impl Sites {
 
     /// The leader site; `None` if none does, or if this site cannot use the store.
     pub fn leader(&self) -> Option<String> {
-        self.leader.clone().filter(|_| self.cut_off().is_none())
+        if self.cut_off().is_none() { self.leader.clone() } else { None }
     }
 
     /// Why this site runs no workflows; `None` if it does.
@@ -446,7 +447,9 @@ impl Sites {
         self.peers.reports.retain(|site, _| config.sites.contains(site));
         self.clocks.retain(&config.sites);
         self.unable.clear();
-        (self.offers, self.reloaded, self.last_report) = (Offers::of(setup), true, None);
+        self.offers = Offers::of(setup);
+        self.reloaded = true;
+        self.last_report = None;
     }
 
     /// Notes that only the services have changed. New services may have dials in the shared state.

@@ -140,7 +140,9 @@ mod tests {
             head: Head { epoch: 5, write: 1, next: 1 },
             lineage: Some(Version::default().continued(5, id)),
         };
-        let (chosen, rejected, foreign) = (begun(1), begun(2), begun(3));
+        let chosen = begun(1);
+        let rejected = begun(2);
+        let foreign = begun(3);
         let lineage = Some(chosen.restored(&[&rejected], 6, 4));
         let store = Version { head: Head { epoch: 6, write: 2, next: 1 }, lineage };
         assert!(store.supersedes(&chosen) && store.supersedes(&rejected));

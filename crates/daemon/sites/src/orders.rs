@@ -139,9 +139,10 @@ impl Handed {
 
     fn text(&self) -> String {
         // A late order is in force at its site already, so every leader must be able to read it.
-        match self.alone_since.is_none() && restriction(&self.order, self.claim.as_ref()).is_some() {
-            true => text(&Strict { strict: self.clone() }),
-            false => text(self),
+        if self.alone_since.is_none() && restriction(&self.order, self.claim.as_ref()).is_some() {
+            text(&Strict { strict: self.clone() })
+        } else {
+            text(self)
         }
     }
 

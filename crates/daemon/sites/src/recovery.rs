@@ -105,9 +105,12 @@ mod tests {
     fn a_copy_is_written_back_unasked_only_if_it_includes_all_others() {
         let sites = ["a", "b"].map(str::to_owned);
         let first = after(&Version::default(), 1);
-        let (second, rival) = (after(&first, 2), after(&first, 3));
-        let (old, new, other, none) =
-            (copy(Some(&first)), copy(Some(&second)), copy(Some(&rival)), copy(None));
+        let second = after(&first, 2);
+        let rival = after(&first, 3);
+        let old = copy(Some(&first));
+        let new = copy(Some(&second));
+        let other = copy(Some(&rival));
+        let none = copy(None);
         let both = |a, b, store| verdict(&sites, &BTreeMap::from([("a", a), ("b", b)]), store);
         assert_eq!(both(&old, &new, Some(&first)), Verdict::From("b"));
         assert_eq!(both(&none, &old, None), Verdict::From("b"));

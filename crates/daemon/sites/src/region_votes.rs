@@ -97,7 +97,10 @@ pub(super) fn assess(
     let needed = config.evidence.min(voters(config, region).count()).max(1);
     let [lost, well] = Side::both(config, scope, region, reports).map(|side| side.voters(config, region));
     for agreed in [&lost, &well] {
-        let Some(sighting) = agreed.typical().filter(|_| agreed.0.len() >= needed) else { continue };
+        let Some(sighting) = agreed.typical() else { continue };
+        if (agreed.0.len() < needed) {
+            continue;
+        }
         let description = match config.sites.len() {
             1 => sighting.why.description.clone(),
             _ => format!("{} (seen by {})", sighting.why.description, agreed.names()),

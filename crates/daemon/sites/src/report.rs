@@ -67,7 +67,7 @@ impl Sites {
     /// What this site says about itself.
     pub fn report(&self, config: &Config, facts: LocalFacts) -> SiteReport {
         let unable = self.unable.iter().take(LISTED_MAX);
-        let handicap = self.handicap(config, &facts).filter(|_| !self.is_retiring(config, &facts));
+        let handicap = if self.is_retiring(config, &facts) { None } else { self.handicap(config, &facts) };
         SiteReport {
             handicap,
             eligible: handicap.is_some_and(|it| !it.is_impaired()),
@@ -117,7 +117,10 @@ impl Sites {
 
     pub(super) fn hear_clock(&mut self, site: &str, reading: Option<&str>, now: Now) -> Option<SitesChange> {
         let is_new_skew = self.clocks.hear(site, read(reading?)?, now);
-        let skew = self.skew_text(site).filter(|_| is_new_skew)?;
+        let skew = self.skew_text(site)?;
+        if !is_new_skew {
+            return None;
+        }
         Some(SitesChange::ClockSkew(format!("{site}: {skew}; check the time synchronisation of both sites")))
     }
 

@@ -34,29 +34,32 @@ impl ScopeSightings {
     /// `regions`: this site's sightings of the regions.
     pub fn of(config: &Config, senses: &HealthTracker, regions: &BTreeMap<String, Sighting>) -> Self {
         let mut all = BTreeMap::new();
-        for region in config.regions.ids().filter(|_| !config.scopes.all.is_empty()) {
-            let name = &**config.regions.name(region);
-            let (usual, is_cut_off) = (vote_of(regions.get(name)), senses.may_be_cut_off(region));
-            let mut groups = BTreeMap::new();
-            for scope in config.scopes.all.ids() {
-                let state = senses.scopes.get(scope, region);
-                let is_sure = state.measured()
-                    && state.unknown_since().is_none()
-                    && !is_cut_off
-                    && (state.health() == Health::Healthy
-                        || !senses.may_be_recovering(config, Some(scope), region));
-                let known = state.known().filter(|_| is_sure);
-                let own = known.and_then(|it| vote(it.health, &it.why));
-                if own != usual {
-                    let group = groups.entry(own).or_insert_with(|| Deviation {
-                        sighting: known.map(|it| Sighting::new(it, true, Vec::new()).of_group()),
-                        scopes: BTreeSet::new(),
-                    });
-                    group.scopes.insert(config.scopes.all.name(scope).to_string());
+        if !config.scopes.all.is_empty() {
+            for region in config.regions.ids() {
+                let name = &**config.regions.name(region);
+                let usual = vote_of(regions.get(name));
+                let is_cut_off = senses.may_be_cut_off(region);
+                let mut groups = BTreeMap::new();
+                for scope in config.scopes.all.ids() {
+                    let state = senses.scopes.get(scope, region);
+                    let is_sure = state.measured()
+                        && state.unknown_since().is_none()
+                        && !is_cut_off
+                        && (state.health() == Health::Healthy
+                            || !senses.may_be_recovering(config, Some(scope), region));
+                    let known = if is_sure { state.known() } else { None };
+                    let own = known.and_then(|it| vote(it.health, &it.why));
+                    if own != usual {
+                        let group = groups.entry(own).or_insert_with(|| Deviation {
+                            sighting: known.map(|it| Sighting::new(it, true, Vec::new()).of_group()),
+                            scopes: BTreeSet::new(),
+                        });
+                        group.scopes.insert(config.scopes.all.name(scope).to_string());
+                    }
                 }
-            }
-            if !groups.is_empty() {
-                all.insert(name.to_owned(), groups.into_values().collect());
+                if !groups.is_empty() {
+                    all.insert(name.to_owned(), groups.into_values().collect());
+                }
             }
         }
         Self(Arc::new(all))
@@ -70,7 +73,8 @@ impl ScopeSightings {
 impl Sighting {
     /// Without the details, which differ between the scopes of a group.
     fn of_group(mut self) -> Self {
-        (self.why.check, self.why.description) = (None, "by the workflow's own checks".to_owned());
+        self.why.check = None;
+        self.why.description = "by the workflow's own checks".to_owned();
         self
     }
 }

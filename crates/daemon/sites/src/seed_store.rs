@@ -88,7 +88,8 @@ impl Fill {
 /// The writes that turn a marked store into `target`.
 fn batches(store: &Content, target: &Content, is_restore: bool) -> VecDeque<Changes> {
     let is_marker = |key: &str| matches!(Key::parse(key), Key::Head | Key::State(StateKey::Filling));
-    let (mut batches, mut octets) = (vec![Changes::new()], 0);
+    let mut batches = vec![Changes::new()];
+    let mut octets = 0;
     for change in store.changes_to(target).into_iter().filter(|(key, _)| !is_marker(key)) {
         let size = change.0.len() + change.1.as_ref().map_or(0, String::len);
         match batches.last_mut() {
@@ -106,9 +107,15 @@ fn batches(store: &Content, target: &Content, is_restore: bool) -> VecDeque<Chan
         }
     }
     // A snapshot can bring back orders that were carried out after it was taken.
-    let mail = ["orders/", "answers/"].into_iter().filter(|_| is_restore).map(str::to_owned);
+    let mail: &[&str] = if is_restore { &["orders/", "answers/"] } else { &[] };
     if let Some(last) = batches.last_mut() {
-        last.extend(mail.chain([StateKey::Filling.shared()]).map(|key| (key, None)));
+        last.extend(
+            mail.iter()
+                .copied()
+                .map(str::to_owned)
+                .chain([StateKey::Filling.shared()])
+                .map(|key| (key, None)),
+        );
     }
     batches.into()
 }

@@ -77,9 +77,12 @@ impl Sites {
     /// At the leader: keeps the exemptions of the connected sites current.
     pub(super) fn review_exemptions(&mut self, sites: &[String]) {
         for site in sites {
-            let Some(report) = self.peers.reports.get(site).filter(|_| !self.served_keys.is_empty()) else {
+            let Some(report) = self.peers.reports.get(site) else {
                 continue;
             };
+            if self.served_keys.is_empty() {
+                continue;
+            }
             let exemption = match report.mode {
                 Mode::Observe => Some(Exemption::Observes),
                 _ => self.exemption(site).filter(|it| *it == Exemption::Ordered && !self.has_caught_up(site)),

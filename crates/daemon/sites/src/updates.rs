@@ -30,8 +30,11 @@ impl Sites {
         {
             self.spread_done = self.spread.pop_front().map_or(0, |write| write.commits);
         }
-        let write =
-            self.spread.iter().find(|write| write.commits >= commits).filter(|_| commits > self.spread_done);
+        let write = if commits > self.spread_done {
+            self.spread.iter().find(|write| write.commits >= commits)
+        } else {
+            None
+        };
         match write.map(|write| (self.behind(write.head), now.since(write.at))) {
             Some((late, waited)) if !late.is_empty() => (waited >= lease + LEASE_MARGIN)
                 .then(|| Err(format!("the update is stored, but not served yet at {}", listed(&late)))),
@@ -42,7 +45,7 @@ impl Sites {
     /// Records that the leader's last write has made this many commits durable.
     pub fn note_written(&mut self, commits: u64, now: Mono) {
         let is_news = commits > self.spread.back().map_or(0, |write| write.commits);
-        if let Some(head) = self.head().filter(|_| is_news) {
+        if is_news && let Some(head) = self.head() {
             self.spread.push_back(Spreading { commits, head, at: now });
             self.spread.drain(..self.spread.len().saturating_sub(SPREADING_MAX));
         }

@@ -139,7 +139,8 @@ impl Feed {
 
     /// Records that this process holds the site's name on a new connection.
     pub fn claimed(&mut self, revision: u64, lease: i64) {
-        (self.claim, self.displaced) = ((revision, lease), false);
+        self.claim = (revision, lease);
+        self.displaced = false;
         if let Some(lead) = &mut self.lead {
             // The store may have been restored to the moment before the write.
             lead.accepted = false;
@@ -148,7 +149,11 @@ impl Feed {
 
     /// Forgets the position and leadership. Returns whether this process was the leader.
     pub fn reset(&mut self) -> bool {
-        (self.position, self.head, self.newest, self.leader, self.resumes) = (None, None, None, None, false);
+        self.position = None;
+        self.head = None;
+        self.newest = None;
+        self.leader = None;
+        self.resumes = false;
         self.lead.take().is_some()
     }
 
@@ -199,7 +204,10 @@ impl Feed {
         if !shown.is_empty() {
             events.push(SharedEvent::Changed(shown));
         }
-        if let Some(term) = term.filter(|_| term != before && result.is_ok()) {
+        if term != before
+            && result.is_ok()
+            && let Some(term) = term
+        {
             self.lead = Some(Lead { term, writing: None, accepted: false });
             events.push(SharedEvent::Elected { epoch: term, resumed: std::mem::take(&mut self.resumes) });
         }
@@ -270,7 +278,8 @@ impl Feed {
     pub fn queue(&mut self, LeaderWrite { term, changes }: LeaderWrite) {
         let head = self.head.as_ref().map_or(0, |head| head.revision);
         if let Some(lead) = self.lead.as_mut().filter(|lead| lead.term == term) {
-            (lead.writing, lead.accepted) = (Some(Attempt { term, head, changes }), false);
+            lead.writing = Some(Attempt { term, head, changes });
+            lead.accepted = false;
         }
     }
 
@@ -320,7 +329,8 @@ mod tests {
 
     #[test]
     fn a_deleted_prefix_is_not_reported_as_changes() {
-        let (mut feed, mut events) = (leading(), Vec::new());
+        let mut feed = leading();
+        let mut events = Vec::new();
         let changes = [put(7, "state/x", "1"), delete(8, "head"), delete(8, "state/x")];
         assert_eq!(feed.advance(&changes, &mut events), Err(Interruption::Rewound));
         assert_eq!(events, [SharedEvent::Changed(vec![("state/x".to_owned(), Some("1".to_owned()))])]);
@@ -329,7 +339,8 @@ mod tests {
 
     #[test]
     fn a_process_whose_name_is_taken_does_not_take_it_back() {
-        let (mut feed, mut events) = (leading(), Vec::new());
+        let mut feed = leading();
+        let mut events = Vec::new();
         assert_eq!(
             feed.advance(&[put(7, "names/a", "one")], &mut events),
             Ok(()),

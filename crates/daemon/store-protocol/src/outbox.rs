@@ -158,7 +158,8 @@ impl Outbox {
         let kept = self.under_way.as_ref().map_or(0, |write| write.frames).max(1);
         let waiting = self.frames[kept..].iter().map(octets);
         // The frame that starts the new recording may be of any size, and must not be dropped at once.
-        let (all, largest) = (waiting.clone().sum::<usize>(), waiting.max().unwrap_or(0));
+        let all = waiting.clone().sum::<usize>();
+        let largest = waiting.max().unwrap_or(0);
         let is_excess = all - largest > FRAMES_OCTETS_MAX;
         if is_excess {
             self.frames.truncate(kept);
@@ -210,7 +211,9 @@ impl Outbox {
 
     /// Queues the engine's records for the next write, with values that must be stored only if the records are.
     pub fn engine(&mut self, entries: Vec<Entry>, values: Values) {
-        (self.engine, self.engine_values, self.engine_round) = (Some(entries), values, self.round);
+        self.engine = Some(entries);
+        self.engine_values = values;
+        self.engine_round = self.round;
     }
 
     /// Keeps those of these keys that wait in one write, even if that exceeds the limit.
@@ -236,7 +239,8 @@ impl Outbox {
         let due = self.rounds.iter().filter(|(_, round)| **round <= last);
         let mut due: Vec<(u64, String)> = due.map(|(key, round)| (*round, key.clone())).collect();
         due.sort_unstable();
-        let (mut values, mut octets) = (Vec::new(), 0);
+        let mut values = Vec::new();
+        let mut octets = 0;
         for (_, key) in &due {
             if !self.rounds.contains_key(key) {
                 continue;
@@ -367,7 +371,10 @@ impl Outbox {
 
     /// When the store is tried again after a failure.
     pub fn retry_at(&self) -> Option<Mono> {
-        self.failing.as_ref().filter(|_| self.under_way.is_none()).map(|(_, until)| *until)
+        if self.under_way.is_some() {
+            return None;
+        }
+        self.failing.as_ref().map(|(_, until)| *until)
     }
 
     /// Values that wait to be written; `None` removes a key.
@@ -475,8 +482,10 @@ mod tests {
     fn limited_writes_complete_rounds_in_order() {
         let limit = Limit { values: 3, octets: 100 };
         for seed in 0..200 {
-            let (mut rng, mut outbox) = (fastrand::Rng::with_seed(seed), Outbox::limited(limit));
-            let (mut tickets, mut stored) = (Vec::new(), Vec::new());
+            let mut rng = fastrand::Rng::with_seed(seed);
+            let mut outbox = Outbox::limited(limit);
+            let mut tickets = Vec::new();
+            let mut stored = Vec::new();
             for round in 0..40 {
                 let keys: Vec<String> =
                     (0..rng.usize(..5)).map(|_| format!("{}-{round}", rng.u64(..))).collect();

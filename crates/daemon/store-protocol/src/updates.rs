@@ -81,7 +81,8 @@ impl ZoneHead {
 
     /// Applies everything but the listed sets to a zone.
     pub fn describe(&self, zone: &mut ZoneUpdates) {
-        (zone.serial, zone.at) = (self.serial, self.at);
+        zone.serial = self.serial;
+        zone.at = self.at;
         zone.format = if self.split { Format::KeyPerSet } else { Format::OneValue };
     }
 
@@ -130,7 +131,8 @@ pub fn set_entry(apex: &[u8], zone: &ZoneUpdates, key: &SetKey) -> (String, Opti
 pub fn read_set(key: &str, text: Option<&str>) -> Result<(Name, SetKey, Option<UpdatedSet>), String> {
     let mut parts = key.splitn(3, '/');
     let mut name = || Name::parse(parts.next().unwrap_or_default()).map_err(|why| why.to_string());
-    let (apex, name) = (name()?, name()?);
+    let apex = name()?;
+    let name = name()?;
     let rtype =
         parts.next().and_then(|rtype| RecordType::parse(rtype.as_bytes())).ok_or("the key has no type")?;
     let updated = text.map(|text| {

@@ -48,7 +48,9 @@ impl Batch {
             if let Some(mark) = entry.mark {
                 self.put(mark.key(), &mark.generation);
             }
-            let (at, body, threads) = (entry.at, entry.body, entry.threads);
+            let at = entry.at;
+            let body = entry.body;
+            let threads = entry.threads;
             self.entries.push(NewRecord { at, kind: entry.kind.to_owned(), body, threads });
         }
         self

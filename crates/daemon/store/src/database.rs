@@ -22,7 +22,7 @@ pub(super) struct Base {
 impl Base {
     /// Runs `work` on the database. Fails if it panics, or if an earlier call has panicked.
     pub fn with<T>(&self, work: impl FnOnce(&Database) -> T) -> Result<T, String> {
-        let database = self.database.as_ref().filter(|_| !self.panicked());
+        let database = if self.panicked() { None } else { self.database.as_ref() };
         let Some(database) = database else { return Err(DAMAGED.to_owned()) };
         guarded(|| work(database)).inspect_err(|_| self.panicked.store(true, Ordering::Release))
     }

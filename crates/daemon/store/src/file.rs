@@ -97,16 +97,18 @@ impl Disk {
     /// Fails if the file was deleted or replaced. This process would then keep writing to a file that no other process
     /// can find, and those writes would be lost.
     fn still_there(&self) -> io::Result<()> {
-        let (ours, named) = (self.file.metadata()?, std::fs::metadata(&self.path));
-        match named.is_ok_and(|named| (named.dev(), named.ino()) == (ours.dev(), ours.ino())) {
-            true => Ok(()),
-            false => Err(io::Error::new(
+        let ours = self.file.metadata()?;
+        let named = std::fs::metadata(&self.path);
+        if named.is_ok_and(|named| (named.dev(), named.ino()) == (ours.dev(), ours.ino())) {
+            Ok(())
+        } else {
+            Err(io::Error::new(
                 ErrorKind::NotFound,
                 format!(
                     "{} was deleted or replaced while it was in use: put it back, or restart the daemon",
                     self.path.display()
                 ),
-            )),
+            ))
         }
     }
 }

@@ -47,7 +47,9 @@ pub(super) fn append(
                 kind == FrameKind::Alive.as_str() && written_by == epoch && frame.kind != FrameKind::Start;
             position.value() + if is_replaced { 0 } else { ROW_OCTETS + body.len() as u64 }
         });
-        let (at, kind, body) = (frame.at.as_microsecond(), frame.kind.as_str(), frame.body.as_str());
+        let at = frame.at.as_microsecond();
+        let kind = frame.kind.as_str();
+        let body = frame.body.as_str();
         table.insert(position, (epoch, at, kind, body, &hash(position, epoch, at, kind, body)))?;
         if frame.kind.is_whole() {
             table.retain_in(..position.saturating_sub(octets_max), |_, _| false)?;

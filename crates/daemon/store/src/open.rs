@@ -108,10 +108,13 @@ impl EmbeddedStore {
                 Err(why) => return Err(refused(unreadable(why))),
             }
         };
-        let (mut replay, mut state) = (reader.replay()?, reader.state()?);
+        let mut replay = reader.replay()?;
+        let mut state = reader.state()?;
         if let Some(import) = plan(Contents { epoch, replay: &replay, state: &state }) {
             reader.import(limits, import).map_err(refused)?;
-            (epoch, replay, state) = (reader.head()?.epoch, reader.replay()?, reader.state()?);
+            epoch = reader.head()?.epoch;
+            replay = reader.replay()?;
+            state = reader.state()?;
         }
         let (jobs, queue) = mpsc::sync_channel(QUEUE_MAX);
         let thread =

@@ -107,7 +107,10 @@ impl Meta {
             None => return Err(wrong("its metadata is too short")),
         }
         let meta = (|| {
-            let (epoch, next, pruned, commits) = (number(1)?, number(2)?, number(3)?, number(4)?);
+            let epoch = number(1)?;
+            let next = number(2)?;
+            let pruned = number(3)?;
+            let commits = number(4)?;
             Some(Self { epoch, next, pruned, commits, head: hash(0)?, anchor: hash(1)? })
         })();
         meta.ok_or_else(|| wrong("its metadata is too short"))
@@ -189,11 +192,13 @@ impl<'t> Tables<'t> {
     fn entry(&mut self, entry: &NewRecord) -> Result<(), Fault> {
         let index = self.meta.next;
         let at = entry.at.as_microsecond();
-        let (kind, body) = (entry.kind.as_str(), entry.body.as_str());
+        let kind = entry.kind.as_str();
+        let body = entry.body.as_str();
         let previous = self.meta.head;
         let hash = Link { previous: &previous, index, epoch: self.meta.epoch, at, kind, body }.hash();
         self.journal.insert(index, (self.meta.epoch, at, kind, body, &previous, &hash))?;
-        (self.meta.next, self.meta.head) = (index + 1, hash);
+        self.meta.next = index + 1;
+        self.meta.head = hash;
         self.octets += row_octets(kind, body);
         self.link(index, &entry.threads)
     }
@@ -258,8 +263,11 @@ impl<'t> Tables<'t> {
     }
 
     fn insert_imported(&mut self, record: &StoredRecord, threads: &[Thread]) -> Result<(), Fault> {
-        let (index, epoch, at) = (record.index, record.epoch, record.at.as_microsecond());
-        let (kind, body) = (record.kind.as_str(), record.body.as_str());
+        let index = record.index;
+        let epoch = record.epoch;
+        let at = record.at.as_microsecond();
+        let kind = record.kind.as_str();
+        let body = record.body.as_str();
         let hash = Link { previous: &ROOT, index, epoch, at, kind, body }.hash();
         self.journal.insert(index, (epoch, at, kind, body, &ROOT, &hash))?;
         for thread in threads {
@@ -305,7 +313,8 @@ impl<'t> Tables<'t> {
             if self.held.get(index)?.is_none() {
                 self.journal.remove(index)?;
             }
-            (self.meta.pruned, self.meta.anchor) = (index + 1, hash);
+            self.meta.pruned = index + 1;
+            self.meta.anchor = hash;
         }
         Ok(())
     }
@@ -462,10 +471,14 @@ impl View {
         let journal: Journal = self.transaction.open_table(JOURNAL)?;
         let meta = &self.meta;
         let broken = |index: u64, why: &str| Err(Fault::Broken { index, why: why.to_owned() });
-        let (mut expected, mut previous, mut epoch, mut count) = (meta.pruned, meta.anchor, 0, 0);
+        let mut expected = meta.pruned;
+        let mut previous = meta.anchor;
+        let mut epoch = 0;
+        let mut count = 0;
         for row in journal.iter()? {
             let (index, row) = row?;
-            let (index, row) = (index.value(), row.value());
+            let index = index.value();
+            let row = row.value();
             record(index, row)?;
             count += 1;
             let held_back = index < meta.pruned;
@@ -476,7 +489,8 @@ impl View {
                 if *row.4 != previous {
                     return broken(index, "it does not link to the previous record");
                 }
-                (expected, previous) = (index + 1, *row.5);
+                expected = index + 1;
+                previous = *row.5;
             }
             if row.0 < epoch || row.0 > meta.epoch {
                 return broken(index, &format!("its epoch {} is out of order", row.0));

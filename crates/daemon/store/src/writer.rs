@@ -218,7 +218,9 @@ impl Writer {
     /// Opens the file again, and returns how many transactions it holds. Keeps trying until that
     /// succeeds, or until the owner is gone.
     fn reopen(&mut self) -> Option<u64> {
-        let (mut wait, mut tries_after_close, mut has_reported_trouble) = (TROUBLE_WAIT, 0, false);
+        let mut wait = TROUBLE_WAIT;
+        let mut tries_after_close = 0;
+        let mut has_reported_trouble = false;
         loop {
             match self.reopen_now() {
                 Ok(commits) => {

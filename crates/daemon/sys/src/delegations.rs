@@ -24,14 +24,15 @@ pub(super) fn check_cuts(zones: &[Zone], config: &Config, diagnostics: &mut Diag
         let upper = parent.apex();
         let is_signed = config.zones.iter().any(|file| file.name == *upper && file.dnssec.is_some());
         let message = format!("the zone {upper} has no NS record at {apex}, which is a zone here too");
-        let diagnostic = match is_signed {
-            true => diagnostics.error(
+        let diagnostic = if is_signed {
+            diagnostics.error(
                 &file.place,
                 format!(
                     "{message}: {upper} is signed, so validators conclude that the lower zone does not exist"
                 ),
-            ),
-            false => diagnostics.warn(&file.place, message),
+            )
+        } else {
+            diagnostics.warn(&file.place, message)
         };
         diagnostic
             .help(format!("delegate it in the file of {upper}, with the NS records of {apex}'s own file"));

@@ -32,7 +32,8 @@ pub fn files_of(zone: &ZoneFile) -> Vec<PathBuf> {
 /// A master file, and those that it includes.
 fn with_included(zone: &Path) -> Vec<PathBuf> {
     let home = zone.parent().unwrap_or(Path::new(""));
-    let (mut files, mut known) = (vec![zone.to_owned()], BTreeSet::from([zone.to_owned()]));
+    let mut files = vec![zone.to_owned()];
+    let mut known = BTreeSet::from([zone.to_owned()]);
     let mut next = 0;
     while let Some(text) = files.get(next).map(|file| regular(file)) {
         // Paths in included files are relative to the zone's file too.

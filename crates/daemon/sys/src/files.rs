@@ -158,7 +158,8 @@ impl<'a> Files<'a> {
 
     /// See [`Sources::texts`].
     fn key(&self, path: &Path) -> PathBuf {
-        let (path, config) = (absolute(path), absolute(&self.path));
+        let path = absolute(path);
+        let config = absolute(&self.path);
         if path == config {
             return PathBuf::new();
         }

@@ -282,12 +282,11 @@ fn expect_message(mut line: &UnixStream, expected: &str, timeout: Duration) -> i
             Err(why) => return Err(why),
         }
     }
-    match message == expected.as_bytes() {
-        true => Ok(()),
-        false => {
-            let message = String::from_utf8_lossy(&message).into_owned();
-            Err(io::Error::new(io::ErrorKind::InvalidData, format!("unexpected message `{message}`")))
-        }
+    if message == expected.as_bytes() {
+        Ok(())
+    } else {
+        let message = String::from_utf8_lossy(&message).into_owned();
+        Err(io::Error::new(io::ErrorKind::InvalidData, format!("unexpected message `{message}`")))
     }
 }
 

@@ -39,7 +39,8 @@ fn read_once(directory: &Path) -> Result<Vec<Arc<SourceText>>, String> {
 /// The configuration files of a directory, sorted by the bytes of their names. Symbolic links are followed, and a broken
 /// one is an error: ignoring it would remove its services.
 pub(super) fn list(directory: &Path) -> Result<Vec<PathBuf>, String> {
-    let (mut files, mut bytes) = (Vec::new(), 0);
+    let mut files = Vec::new();
+    let mut bytes = 0;
     for entry in std::fs::read_dir(directory).map_err(|why| why.to_string())? {
         let entry = entry.map_err(|why| why.to_string())?;
         let name = entry.file_name().to_string_lossy().into_owned();

@@ -102,7 +102,8 @@ impl Kept {
         if self.is_current() {
             return Ok(());
         }
-        let (marker, draft) = (&self.marker, self.marker.with_file_name(DRAFT));
+        let marker = &self.marker;
+        let draft = self.marker.with_file_name(DRAFT);
         let directory =
             std::fs::DirBuilder::new().recursive(true).mode(0o700).create(setup.config.store.kept_zones());
         directory
@@ -167,7 +168,8 @@ impl Kept {
     }
 
     fn write(&self, file: &str, value: &impl Serialize) -> Result<(), String> {
-        let (path, draft) = (self.directory.join(file), self.directory.join(format!("{file}{DRAFT}")));
+        let path = self.directory.join(file);
+        let draft = self.directory.join(format!("{file}{DRAFT}"));
         let written = serde_json::to_string(value).map_err(io::Error::other).and_then(|text| {
             if std::fs::read(&path).is_ok_and(|there| there == text.as_bytes()) {
                 return Ok(());

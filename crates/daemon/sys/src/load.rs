@@ -101,7 +101,8 @@ pub fn expect_shared_keys(mut setup: Arc<Setup>, is_store_read: bool) -> Arc<Set
 /// # Errors
 /// Keys cannot be made, advanced or read.
 pub fn make_keys(setup: &Setup, before: Option<&Setup>) -> Result<(Arc<Setup>, Diagnostics), Diagnostics> {
-    let (config, now) = (&*setup.config, Clock.now().wall);
+    let config = &*setup.config;
+    let now = Clock.now().wall;
     let older = Older::for_successor_of(before);
     let awaited = &before.unwrap_or(setup).awaits_keys;
     let awaited: BTreeSet<Name> =
@@ -115,18 +116,18 @@ pub fn make_keys(setup: &Setup, before: Option<&Setup>) -> Result<(Arc<Setup>, D
     if keyless.is_empty() {
         return Ok((setup, warnings));
     }
-    match keyless.keys().all(|name| older.may_vacate(name)) {
-        true => Ok((vacate(&setup, keyless, before)?, warnings)),
-        false => Err(all_of(keyless).sorted()),
+    if keyless.keys().all(|name| older.may_vacate(name)) {
+        Ok((vacate(&setup, keyless, before)?, warnings))
+    } else {
+        Err(all_of(keyless).sorted())
     }
 }
 
 /// A copy of the setup in which these zones are vacant. Fails if no zone with content would be left.
 fn vacate(setup: &Setup, zones: Refused, before: Option<&Setup>) -> Result<Arc<Setup>, Diagnostics> {
     let config = &setup.config;
-    let contents = config.zones.iter().map(|ZoneFile { name, .. }| match zones.contains_key(name) {
-        true => zone::vacant(name),
-        false => setup.image.restored(name),
+    let contents = config.zones.iter().map(|ZoneFile { name, .. }| {
+        if zones.contains_key(name) { zone::vacant(name) } else { setup.image.restored(name) }
     });
     let contents: Vec<_> = contents.collect();
     if contents.iter().all(Zone::is_empty) {
@@ -224,7 +225,8 @@ pub(super) fn load_with(
             })?;
             let mut setup = setup.with_dns_runtime(dns_runtime);
             let unshared = Arc::make_mut(&mut setup);
-            (unshared.refused, unshared.sources) = (refused, Arc::new(files.sources()));
+            unshared.refused = refused;
+            unshared.sources = Arc::new(files.sources());
             diagnostics.extend(setup.broken_objectives());
             diagnostics.extend(setup.starts_without_promotion());
             diagnostics.extend(setup.fleet.lint(&setup.config));

@@ -24,7 +24,10 @@ pub fn config_at_start(path: &Path) -> Result<Config, Diagnostics> {
             let main = files.config_or_empty();
             let is_main_valid =
                 errors.iter().filter(|it| it.is_error()).all(|it| it.place.source().name() != main.name());
-            saved_config(&files, is_main_valid).filter(|_| !Predecessor::is_there()).ok_or(errors)
+            match saved_config(&files, is_main_valid) {
+                Some(saved) if !Predecessor::is_there() => Ok(saved),
+                _ => Err(errors),
+            }
         })
 }
 
@@ -61,12 +64,11 @@ fn saved_config(files: &Files<'_>, is_main_valid: bool) -> Option<Config> {
     let is_ours = |path: &Path, site: &str| {
         absolute(path) == absolute(files.path()) && named.site.as_deref().is_none_or(|named| named == site)
     };
-    let state = match is_main_valid {
-        true => named.directory.unwrap_or_else(|| environment.default_state()),
-        false => {
-            let noted = Kept::at(&environment.default_state()).location();
-            noted.filter(|it| is_ours(&it.config, &it.site)).map(|it| it.state).or(named.directory)?
-        }
+    let state = if is_main_valid {
+        named.directory.unwrap_or_else(|| environment.default_state())
+    } else {
+        let noted = Kept::at(&environment.default_state()).location();
+        noted.filter(|it| is_ours(&it.config, &it.site)).map(|it| it.state).or(named.directory)?
     };
     let kept = Kept::at(&state);
     let saved = kept.served().ok()?.filter(|saved| kept.is_current() && is_ours(&saved.path, &saved.site))?;

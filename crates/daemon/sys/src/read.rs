@@ -43,9 +43,10 @@ pub(super) fn read(path: &Path, bytes_max: u64) -> Result<Arc<SourceText>, Diagn
     let name = path.display().to_string();
     let octets = File::open(path).and_then(|file| {
         let mut octets = Vec::new();
-        match file.take(bytes_max).read_to_end(&mut octets)? as u64 == bytes_max {
-            true => Err(io::Error::other(format!("it has more than {bytes_max} bytes"))),
-            false => Ok(octets),
+        if file.take(bytes_max).read_to_end(&mut octets)? as u64 == bytes_max {
+            Err(io::Error::other(format!("it has more than {bytes_max} bytes")))
+        } else {
+            Ok(octets)
         }
     });
     octets

@@ -119,7 +119,8 @@ fn reload_zone(setup: &Setup, name: &Name, guard: &mut ReloadReview<'_>) -> Resu
 /// # Errors
 /// Every error in the files, and what the guard refuses.
 pub fn reload_world(served: &Setup) -> Result<Loaded, Diagnostics> {
-    let (files, mut guard) = (Files::on_disk(&served.sources.path), ReloadReview::after(served, &[]));
+    let files = Files::on_disk(&served.sources.path);
+    let mut guard = ReloadReview::after(served, &[]);
     let (world, mut warnings) = read_world(&served.config.geo, &files, Some(&served.world))?;
     // An unusable latency map must not hold back the other files. If those are unchanged, there is nothing to apply.
     if let Some((file, why)) =

@@ -164,10 +164,12 @@ impl<'a> ReloadReview<'a> {
         let mut diagnostics = Diagnostics::default();
         for hazard in hazards {
             let ChangeHazard { description, place, .. } = &hazard;
-            let verdict = match is_refused {
-                true if binds(&hazard) => HazardVerdict::Refused,
-                false if is_accepted(&hazard) => HazardVerdict::Accepted,
-                _ => HazardVerdict::Warned,
+            let verdict = if is_refused && binds(&hazard) {
+                HazardVerdict::Refused
+            } else if !is_refused && is_accepted(&hazard) {
+                HazardVerdict::Accepted
+            } else {
+                HazardVerdict::Warned
             };
             if verdict == HazardVerdict::Refused && !is_accepted(&hazard) {
                 // Part of the message, because `status` shows no hints.
@@ -177,9 +179,11 @@ impl<'a> ReloadReview<'a> {
                 diagnostics
                     .warn(place, description)
                     .help("`reload_guard: {enforce: true, strict: true}` refuses such changes");
-                match zone.filter(|_| hazard.kind == HazardKind::RemovedNames) {
-                    Some(zone) => drop(self.unguarded.zones.insert(zone.clone(), Clock.now().wall)),
-                    None => self.unguarded.config = Some(Clock.now().wall),
+                match zone {
+                    Some(zone) if hazard.kind == HazardKind::RemovedNames => {
+                        self.unguarded.zones.insert(zone.clone(), Clock.now().wall);
+                    }
+                    _ => self.unguarded.config = Some(Clock.now().wall),
                 }
             }
             self.findings.push(HazardFinding { hazard, verdict });

@@ -148,10 +148,7 @@ impl Saved {
 
     /// Where a file of the copy is now. `config`: the configuration file.
     fn location(file: &Path, config: &Path) -> PathBuf {
-        match file.as_os_str().is_empty() {
-            true => config.to_owned(),
-            false => config.with_file_name("").join(file),
-        }
+        if file.as_os_str().is_empty() { config.to_owned() } else { config.with_file_name("").join(file) }
     }
 
     /// `None` if the copy does not have this zone.
@@ -167,7 +164,9 @@ impl Saved {
 impl SavedText {
     fn of(source: &Arc<SourceText>) -> Self {
         let whole = source.text();
-        let (mut text, mut gaps, mut copied) = (String::with_capacity(whole.len()), Vec::new(), 0);
+        let mut text = String::with_capacity(whole.len());
+        let mut gaps = Vec::new();
+        let mut copied = 0;
         for secret in literal_secrets(source) {
             text.push_str(&whole[copied..secret.range.start]);
             copied = secret.range.end;
@@ -186,7 +185,8 @@ impl SavedText {
 
     /// The error is the line of a secret that is lost.
     fn filled(&self, secrets: &HashMap<String, &str>, lost: LostSecret) -> Result<String, usize> {
-        let (mut whole, mut copied) = (String::with_capacity(self.text.len()), 0);
+        let mut whole = String::with_capacity(self.text.len());
+        let mut copied = 0;
         for gap in &self.gaps {
             whole.push_str(self.text.get(copied..gap.offset).unwrap_or_default());
             copied = gap.offset;

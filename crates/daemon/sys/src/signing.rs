@@ -33,14 +33,15 @@ fn check_records(zones: &[Zone], config: &Config, diagnostics: &mut Diagnostics)
         let keys = format!(
             "if the parent has a DS record for the zone's keys, import them first: `pointsman keys import {apex}`"
         );
-        let (message, help) = match is_signed {
-            true => (
+        let (message, help) = if is_signed {
+            (
                 format!("a record of type {rtype} in a zone that is signed here"),
                 format!(
                     "leave out all records that signing makes (RRSIG, NSEC, NSEC3, NSEC3PARAM, DNSKEY, CDS, CDNSKEY); {keys}"
                 ),
-            ),
-            false => (
+            )
+        } else {
+            (
                 format!(
                     "a record of type {rtype} in a zone without `dnssec:`: signatures from zone files are never served"
                 ),
@@ -49,7 +50,7 @@ fn check_records(zones: &[Zone], config: &Config, diagnostics: &mut Diagnostics)
                      Without RRSIG, NSEC, NSEC3 and NSEC3PARAM the zone is served unsigned, which is safe only \
                      if the parent has no DS record for it"
                 ),
-            ),
+            )
         };
         diagnostics.error(&set.place(0), message).help(help);
     }

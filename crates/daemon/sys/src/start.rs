@@ -65,11 +65,12 @@ pub fn load_at_start(
     };
     let served = kept.served().map_err(&mut note).ok().flatten();
     let is_ours = kept.is_current() && served.as_ref().is_none_or(|served| served.site == config.site.name);
-    let trial = kept.trial().map_err(&mut note).ok().flatten().filter(|_| is_ours);
+    let trial = kept.trial().map_err(&mut note).ok().flatten();
+    let trial = if is_ours { trial } else { None };
     let conditions = kept.conditions().ok().flatten().unwrap_or_default();
     let loader = Loader {
         disk: Files::on_disk(path),
-        served: served.filter(|_| is_ours),
+        served: if is_ours { served } else { None },
         conditions,
         accepted,
         state: absolute(config.state_directory()),

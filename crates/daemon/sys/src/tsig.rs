@@ -23,7 +23,8 @@ pub(super) fn load_transfer_keys(config: &Config) -> Result<Arc<TsigKeys>, Diagn
             }
         };
         let octets = from_base64(secret.reveal());
-        let (is_base64, octets) = (octets.is_some(), octets.unwrap_or_default());
+        let is_base64 = octets.is_some();
+        let octets = octets.unwrap_or_default();
         if !is_base64 {
             diagnostics
                 .error(&key.place, format!("key {}: the secret in {} is not base 64", key.name, key.secret))

@@ -36,7 +36,8 @@ pub(super) fn read_zone(zone: &config::ZoneFile) -> Result<(Zone, Diagnostics), 
          serial automatically";
         warnings.warn(&place, message).help("`serial: keep` transfers the zone unchanged, with its digest");
     }
-    let (mut views, mut wrong) = (Vec::new(), Diagnostics::default());
+    let mut views = Vec::new();
+    let mut wrong = Diagnostics::default();
     for view in &zone.views {
         let parsed = named(&view.file, &view.place).and_then(|source| {
             zone::parse_view(&source, &zone.name, &mut |include: &Path| included(&view.file, include))

@@ -58,7 +58,9 @@ pub(super) fn load_image(
     diagnostics: &mut Diagnostics,
 ) -> Option<(Arc<Image>, Refused)> {
     let vacant = |name: &Name| older.may_vacate(name).then(|| zone::vacant(name));
-    let (mut zones, mut refused, mut found) = (Vec::new(), Refused::new(), Diagnostics::default());
+    let mut zones = Vec::new();
+    let mut refused = Refused::new();
+    let mut found = Diagnostics::default();
     // Errors of the files themselves, without those of the versions that take their place.
     let mut wrong = Diagnostics::default();
     for file in &config.zones {
@@ -98,9 +100,12 @@ pub(super) fn load_image(
         }
         // Each round restores a previous version or empties a zone, so the loop ends.
         let can_be_put_back = |name: &Name| !refused.contains_key(name) && older.has(config, name);
-        let Some(culprits) = culprits(&found, &zones, config, can_be_put_back).filter(|_| may_serve) else {
+        let Some(culprits) = culprits(&found, &zones, config, can_be_put_back) else {
             break;
         };
+        if !may_serve {
+            break;
+        }
         let versions = culprits.keys().map(|name| {
             let before = if refused.contains_key(name) { None } else { older.version(config, name) };
             before.or_else(|| vacant(name))

@@ -175,7 +175,9 @@ struct NotifyJob {
 
 impl NotifyJob {
     async fn run(self, turns: &Semaphore) {
-        let (zone, serial, server) = (&self.zone.name, self.zone.serial, self.target.address);
+        let zone = &self.zone.name;
+        let serial = self.zone.serial;
+        let server = self.target.address;
         let mut wait = self.first_wait;
         let mut last = String::new();
         for attempt in 1..=TRIES_MAX {
@@ -205,7 +207,9 @@ impl NotifyJob {
 
     fn fail(&self, why: &str) {
         self.counters.failed.fetch_add(1, Ordering::Relaxed);
-        let (zone, serial, server) = (&self.zone.name, self.zone.serial, self.target.address);
+        let zone = &self.zone.name;
+        let serial = self.zone.serial;
+        let server = self.target.address;
         warn!(target: LOG_TARGET, event = "notify.failed", %zone, serial = serial.0, %server, "{server} could not be notified of {zone} version {serial}: {why}");
     }
 
@@ -220,7 +224,9 @@ impl NotifyJob {
             let _turn = turns.acquire().await;
             timeout(self.first_wait, self.version()).await
         };
-        let (zone, serial, server) = (&self.zone.name, self.zone.serial, self.target.address);
+        let zone = &self.zone.name;
+        let serial = self.zone.serial;
+        let server = self.target.address;
         let Some(theirs) = theirs.ok().flatten().filter(|theirs| theirs.is_newer_than(serial)) else {
             return;
         };

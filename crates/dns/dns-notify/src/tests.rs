@@ -54,7 +54,8 @@ async fn receive_notify(
     };
     let (len, from) = timeout(within, next).await.ok()?;
     let mut answer = notice[..HEADER_OCTETS].to_vec();
-    (answer[2], answer[3]) = (answer[2] | 0x80, rcode);
+    answer[2] |= 0x80;
+    answer[3] = rcode;
     // The serial is the first of the five numbers that end the SOA record.
     Some((notice[len - 17], answer, from))
 }
@@ -122,7 +123,8 @@ async fn a_newer_version_replaces_an_unacknowledged_one() {
 /// However many zones a dead server has, the working servers are notified of each at once.
 #[tokio::test]
 async fn a_silent_server_holds_up_no_other() {
-    let (silent, lively) = (server().await, server().await);
+    let silent = server().await;
+    let lively = server().await;
     let many = 3 * AT_ONCE_MAX;
     let list = (0..many).map(|nth| zone(&format!("z{nth}.test"), &[&silent, &lively], 1)).collect();
     let patience = Duration::from_secs(60);
@@ -149,7 +151,9 @@ async fn detects_a_server_with_a_newer_serial() {
         assert!(len < question.len());
         // Header and question, without the OPT record.
         let mut answer = question[..HEADER_OCTETS + 8 + 4].to_vec();
-        (answer[2], answer[7], answer[11]) = (0x84, 1 + u8::from(signs), 0);
+        answer[2] = 0x84;
+        answer[7] = 1 + u8::from(signs);
+        answer[11] = 0;
         answer.extend_from_slice(&zone("x.test", &[], theirs).soa);
         if signs {
             push_record(&mut answer, b"\x01x\x04test\x00", RecordType::RRSIG, 60, &[0; 40]);

@@ -91,21 +91,23 @@ impl Fence {
             return Ok(());
         }
         let reason = format!("{} was changed by a newer call, {} {}", op.zone, self.token, self.key);
-        Err(match self.token.epoch == call.token.epoch {
-            true => not_applied(reason, RetryAdvice::Backoff),
-            false => Outcome::Stale { reason },
+        Err(if self.token.epoch == call.token.epoch {
+            not_applied(reason, RetryAdvice::Backoff)
+        } else {
+            Outcome::Stale { reason }
         })
     }
 }
 
 fn observed(call: &Call, op: &UpdateOp, fence: CallResult<Fence>) -> CallResult<Outcome> {
     let fence = fence.map_err(|outcome| unknown(outcome.kind_and_text().1))?;
-    Ok(match fence.key == call.idempotency_key() {
-        true => applied(format!("{} has the records of {}", op.zone, op.region)),
-        false => not_applied(
+    Ok(if fence.key == call.idempotency_key() {
+        applied(format!("{} has the records of {}", op.zone, op.region))
+    } else {
+        not_applied(
             format!("{} does not have the records of {} yet", op.zone, op.region),
             RetryAdvice::Backoff,
-        ),
+        )
     })
 }
 

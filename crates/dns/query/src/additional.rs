@@ -39,13 +39,17 @@ impl<'t> Walk<'_, '_, 't> {
 
     fn add_each_target(&mut self, origin: Origin<'_, 't>) {
         let Origin { node, set, .. } = origin;
-        let (image, labels) = (self.table.image(), self.labels);
+        let image = self.table.image();
+        let labels = self.labels;
         // The addresses of a zone's own name servers are needed even if they lie below a delegation.
         let glue_of = (set.rtype == RecordType::NS).then_some(node.zone());
         let mut buffer = [0; NAME_OCTETS_MAX];
-        let targets = set.targets().filter_map(|at| match set.is_own_target(at) {
-            true => Some((at, *node)),
-            false => Some((at, image.target(labels, set.name_at(at, node.name(), &mut buffer)?, glue_of)?)),
+        let targets = set.targets().filter_map(|at| {
+            if set.is_own_target(at) {
+                Some((at, *node))
+            } else {
+                Some((at, image.target(labels, set.name_at(at, node.name(), &mut buffer)?, glue_of)?))
+            }
         });
         let mut added = [0; TARGETS_MAX];
         for (nth, (at, target)) in targets.take(TARGETS_MAX).enumerate() {
@@ -105,15 +109,15 @@ impl<'t> Walk<'_, '_, 't> {
     /// are left out (RFC 9460 §4.4).
     fn given(&mut self, origin: &Origin<'_, 't>, target: &Node<'t>) -> Option<Given<'t>> {
         let answers = self.table.answers(self.table.image().service_at(target)?)?;
-        let (drawn, scope) = match origin.drawn.filter(|_| target.id() == origin.node.id()) {
+        let (drawn, scope) = match origin.drawn {
             // The same draw as for the answer, so that both come from the same region.
-            Some(drawn) => (Some(drawn), self.scope),
-            None => match answers.draw(&self.client, self.rng) {
+            Some(drawn) if target.id() == origin.node.id() => (Some(drawn), self.scope),
+            _ => match answers.draw(&self.client, self.rng) {
                 (Drawn::Sets(drawn), scope) => (Some(drawn), scope),
                 (Drawn::Nodata | Drawn::Servfail, scope) => (None, scope),
             },
         };
-        Some(Given { answers, drawn: drawn.filter(|_| scope == 0) })
+        Some(Given { answers, drawn: if scope == 0 { drawn } else { None } })
     }
 
     /// Adds the addresses of the name server whose name is at offset `at` of the reply; `None` if one of the

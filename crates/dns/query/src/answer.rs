@@ -97,9 +97,10 @@ fn reply(
                     Some(refused) => rcode = refused,
                 }
             }
-            let rcode = question.filter(|_| rcode == Rcode::NOTIMP).map_or(rcode, |question| {
-                if is_notify(message) { notified(&question, table) } else { rcode }
-            });
+            let rcode = match question {
+                Some(question) if rcode == Rcode::NOTIMP && is_notify(message) => notified(&question, table),
+                _ => rcode,
+            };
             let question = question.map_or(&[][..], |question| question.octets);
             let (mut reply, cookie_status) =
                 start(message, question, edns.as_ref(), out, table, asker, worker)?;
@@ -305,7 +306,7 @@ fn finish(
 #[inline]
 fn limited<'t>(table: &'t Table, asker: &Asker, cookie_status: CookieStatus) -> Option<&'t RateLimit> {
     let rules = table.dns_runtime().dns_options.rate_limit.as_ref();
-    rules.filter(|_| !asker.transport.is_connected() && cookie_status != CookieStatus::Known)
+    if !asker.transport.is_connected() && cookie_status != CookieStatus::Known { rules } else { None }
 }
 
 /// Applies the rate limit to an answer and counts the outcome. To be called once per answer.

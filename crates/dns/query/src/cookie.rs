@@ -156,8 +156,8 @@ mod tests {
         );
         assert_eq!(cookie_status, CookieStatus::Known);
         // A.4: IPv6, and a secret that has been replaced.
-        let (old, new) =
-            (secret("dd3bdf9344b678b185a6f5cb60fca715"), secret("445536bcd2513298075a5d379663c962"));
+        let old = secret("dd3bdf9344b678b185a6f5cb60fca715");
+        let new = secret("445536bcd2513298075a5d379663c962");
         let client = "2001:db8:220:1:59de:d0f4:8769:82b8";
         let made = "22681ab97d52c298010000005cf7c57926556bd0934c72f8";
         let renewed = "22681ab97d52c298010000005cf7c609a6bb79d16625507a";

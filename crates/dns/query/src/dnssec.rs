@@ -104,7 +104,7 @@ impl<'t> Walk<'_, '_, 't> {
         // A DNAME is owned by a name above the queried one. There a label `*` is a label like any other.
         let expanded = if owner.at == self.owner.at { self.expanded(node) } else { None };
         let Some(name) = expanded else {
-            let renumbered = zone.soa_signature().filter(|_| set.rtype == RecordType::SOA);
+            let renumbered = if set.rtype == RecordType::SOA { zone.soa_signature() } else { None };
             let signatures = renumbered.or_else(|| signed.block(node)?.signature(set.rtype));
             return self.put_signatures(section, signatures, owner, u32::MAX);
         };
@@ -194,7 +194,8 @@ impl<'t> Walk<'_, '_, 't> {
             self.renumber(apex.zone, &apex.negative, at);
             return Ok(());
         };
-        let (nsec, section) = (self.rtype == RecordType::NSEC, Section::Authority);
+        let nsec = self.rtype == RecordType::NSEC;
+        let section = Section::Authority;
         if nsec {
             // The question was for NSEC: the proof is the answer.
             return self.prove(signed, zone, apex, denied, Section::Answer, ttl);

@@ -208,9 +208,10 @@ impl AnswerTotals {
                 if new == 0 {
                     continue;
                 }
-                let number = match is_current {
-                    true => Some(counter),
-                    false => matching(service, layout).find(|(from, _)| *from == counter).map(|(_, to)| to),
+                let number = if is_current {
+                    Some(counter)
+                } else {
+                    matching(service, layout).find(|(from, _)| *from == counter).map(|(_, to)| to)
                 };
                 let Some(account) = number.map(|number| &mut self.accounts[number]) else { continue };
                 account.total += new;

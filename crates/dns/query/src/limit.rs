@@ -324,7 +324,8 @@ mod tests {
 
     impl Flood {
         fn new(slip: u32) -> Self {
-            let (limiter, mut rng) = (Limiter::default(), Rng::with_seed(1));
+            let limiter = Limiter::default();
+            let mut rng = Rng::with_seed(1);
             limiter.prepare(&mut rng);
             Self { limiter, rules: rules(slip), rng }
         }
@@ -362,7 +363,8 @@ mod tests {
     fn rates_are_met() {
         for rate in [1, 3, 7, 10, 999] {
             let mut flood = Flood::new(0);
-            (flood.rules.responses_per_second, flood.rules.all_per_second) = (rate, 10_000_000);
+            flood.rules.responses_per_second = rate;
+            flood.rules.all_per_second = 10_000_000;
             for second in 0..5 {
                 let sent = flood.of(rate as usize, CLIENT, 1, NOW + second)[0];
                 assert_eq!(sent, rate as usize, "{rate}");
@@ -507,7 +509,8 @@ mod tests {
         let sent: usize = std::thread::scope(|scope| {
             let threads: Vec<_> = (0..4)
                 .map(|seed| {
-                    let (limiter, rules) = (flood.limiter.clone(), rules(0));
+                    let limiter = flood.limiter.clone();
+                    let rules = rules(0);
                     let rng = Rng::with_seed(seed);
                     let mut own = Flood { limiter, rules, rng };
                     scope.spawn(move || own.of(10_000, CLIENT, 1, NOW)[0])
@@ -557,7 +560,8 @@ mod tests {
 
     #[test]
     fn nothing_is_limited_before_it_is_ready() {
-        let (idle, mut rng) = (Limiter::default(), Rng::with_seed(1));
+        let idle = Limiter::default();
+        let mut rng = Rng::with_seed(1);
         assert!(!idle.is_ready());
         for _ in 0..100 {
             let action = idle.judge(&rules(2), CLIENT.parse().unwrap(), (Kind::Name, 1), NOW, &mut rng);

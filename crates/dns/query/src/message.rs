@@ -87,14 +87,13 @@ impl Packer {
         let start = self.octets.len();
         let owner = record.owner();
         let (last, last_at) = &self.last;
-        match *last == owner && (1..=POINTER_MAX).contains(last_at) {
-            true => self.octets.extend((POINTER | *last_at as u16).to_be_bytes()),
-            false => {
-                self.name(owner);
-                self.last.0.clear();
-                self.last.0.extend_from_slice(owner);
-                self.last.1 = start;
-            }
+        if *last == owner && (1..=POINTER_MAX).contains(last_at) {
+            self.octets.extend((POINTER | *last_at as u16).to_be_bytes());
+        } else {
+            self.name(owner);
+            self.last.0.clear();
+            self.last.0.extend_from_slice(owner);
+            self.last.1 = start;
         }
         self.octets.extend_from_slice(record.frame());
         let len_at = self.octets.len();
@@ -114,12 +113,11 @@ impl Packer {
     /// Appends a name. The part that equals the apex becomes a pointer to the question.
     fn name(&mut self, name: &[u8]) {
         let prefix = name.len().saturating_sub(self.apex.len());
-        match self.apex.len() > 1 && is_at_or_under(name, &self.apex) {
-            true => {
-                self.octets.extend_from_slice(&name[..prefix]);
-                self.octets.extend((POINTER | QUESTION_AT as u16).to_be_bytes());
-            }
-            false => self.octets.extend_from_slice(name),
+        if self.apex.len() > 1 && is_at_or_under(name, &self.apex) {
+            self.octets.extend_from_slice(&name[..prefix]);
+            self.octets.extend((POINTER | QUESTION_AT as u16).to_be_bytes());
+        } else {
+            self.octets.extend_from_slice(name);
         }
     }
 
@@ -143,7 +141,8 @@ impl Packer {
     /// later.
     pub(super) fn finish(mut self, ending: Ending, signature: usize) -> Vec<u8> {
         let [high, low] = self.answers.to_be_bytes();
-        (self.octets[6], self.octets[7]) = (high, low);
+        self.octets[6] = high;
+        self.octets[7] = low;
         if ending == Ending::Plain {
             return self.octets;
         }

@@ -204,7 +204,8 @@ mod tests {
             assert!(len <= room && (!options.contains(&option_code::PADDING) || len == PADDING_BLOCK));
             seen.insert(options);
         }
-        let (text, padding) = (option_code::EXTENDED_ERROR, option_code::PADDING);
+        let text = option_code::EXTENDED_ERROR;
+        let padding = option_code::PADDING;
         assert_eq!(seen.into_iter().collect::<Vec<_>>(), [vec![], vec![text], vec![text, padding]]);
     }
 }

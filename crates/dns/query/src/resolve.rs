@@ -33,7 +33,7 @@ pub(super) fn resolve(
     let Some(lowered) = name.get_mut(..question.name.len()) else { return Ok(()) };
     lowered.copy_from_slice(question.name);
     lowered.make_ascii_lowercase();
-    let signed = table.signed().filter(|_| reply.wants_signatures());
+    let signed = if reply.wants_signatures() { table.signed() } else { None };
     if signed.is_some() {
         signer.set_time(*now, table.dns_runtime().dns_options.signatures_per_second);
     }
@@ -181,7 +181,8 @@ impl<'t> Walk<'_, '_, 't> {
     #[inline(never)]
     fn alias_in_view(&mut self, node: &Node<'t>, service: ServiceId) -> Result<bool, Stop> {
         let is_address = matches!(self.rtype, RecordType::A | RecordType::AAAA);
-        let target = self.table.image().alias_target_in_view(self.labels, node).filter(|_| is_address);
+        let target =
+            if is_address { self.table.image().alias_target_in_view(self.labels, node) } else { None };
         let Some(target) = target else { return Ok(false) };
         let ttl = self.table.answers(service).map_or(0, Answers::ttl);
         let Some(set) = target.set(self.rtype) else { return self.nodata(node, ttl) };
@@ -194,10 +195,7 @@ impl<'t> Walk<'_, '_, 't> {
     fn service(&mut self, node: &Node<'t>, service: ServiceId, answers: &'t Answers) -> Result<bool, Stop> {
         self.counts.add(Counter::Dynamic);
         let is_any = self.rtype == RecordType::ANY;
-        let static_set = match is_any {
-            true => node.sets().next(),
-            false => node.set(self.rtype),
-        };
+        let static_set = if is_any { node.sets().next() } else { node.set(self.rtype) };
         let (drawn, scope) = answers.draw(&self.client, self.rng);
         if scope > self.scope {
             self.scope = scope;
@@ -205,10 +203,7 @@ impl<'t> Walk<'_, '_, 't> {
         }
         match drawn {
             Drawn::Sets(variant) => {
-                let asked = match is_any {
-                    true => variant.sets().next(),
-                    false => variant.set(self.rtype),
-                };
+                let asked = if is_any { variant.sets().next() } else { variant.set(self.rtype) };
                 if let Some((id, set)) = asked {
                     self.tally.note(service, &variant, set.rtype);
                     return self.put_drawn(node, id, &set, variant);
@@ -317,7 +312,10 @@ impl<'t> Walk<'_, '_, 't> {
 
     /// Follows a DNAME record above the name (RFC 6672 §3.2).
     fn redirect(&mut self, node: &Node<'t>) -> Result<bool, Stop> {
-        let Some(dname) = node.set(RecordType::DNAME).filter(|_| !self.is_long()) else { return Ok(true) };
+        let Some(dname) = node.set(RecordType::DNAME) else { return Ok(true) };
+        if self.is_long() {
+            return Ok(true);
+        }
         let above = self.owner.ancestor(node.name().len());
         // A chain whose names grow with each turn passes the same DNAME again, but no set may appear twice in
         // a message.
@@ -392,7 +390,8 @@ impl<'t> Walk<'_, '_, 't> {
         let owner = self.owner.ancestor(cut.name().len());
         let at = self.reply.put_set(Section::Authority, &ns, owner).ok_or(Stop::Truncated)?;
         self.add_delegation_proof(cut, owner)?;
-        let (image, labels) = (self.table.image(), self.labels);
+        let image = self.table.image();
+        let labels = self.labels;
         let servers = |within: bool| {
             let mut buffer = [0; NAME_OCTETS_MAX];
             ns.targets().filter_map(move |at| {

@@ -156,7 +156,10 @@ impl<'a> AddressQuery<'a> {
         let opt = self.edns_flags.map(|flags| fixed_part(Rcode::NOERROR, flags, self.options.len() as u16));
         let length =
             self.front.len() + set.records.len() + opt.map_or(0, |opt| opt.len() + self.options.len());
-        let out = out.get_mut(..length).filter(|_| length <= usize::from(PLAIN_UDP_PAYLOAD))?;
+        let out = out.get_mut(..length)?;
+        if (length > usize::from(PLAIN_UDP_PAYLOAD)) {
+            return None;
+        }
         let (front, rest) = out.split_at_mut_checked(self.front.len())?;
         let (records, rest) = rest.split_at_mut_checked(set.records.len())?;
         front.copy_from_slice(self.front);

@@ -14,9 +14,10 @@ pub fn is_update(message: &[u8]) -> bool {
 /// The response code for an update that is answered from the table; `None` if the control loop answers it and logs why it
 /// is refused. `is_taken`: whether its transport carries updates.
 pub(super) fn refusal(table: &Table, is_taken: bool) -> Option<Rcode> {
-    match table.zones().any_takes_updates() {
-        false => Some(Rcode::NOTIMP),
-        true => (!is_taken).then_some(Rcode::REFUSED),
+    if table.zones().any_takes_updates() {
+        (!is_taken).then_some(Rcode::REFUSED)
+    } else {
+        Some(Rcode::NOTIMP)
     }
 }
 
@@ -29,12 +30,15 @@ pub fn update_zone(message: &[u8]) -> Option<&[u8]> {
 /// The answer to an update, without a signature. It repeats the zone.
 pub fn update_reply(message: &[u8], rcode: Rcode) -> Vec<u8> {
     let zone = update_zone(message).map_or(0, <[u8]>::len);
-    let zone = message.get(HEADER_OCTETS..HEADER_OCTETS + zone + 4).filter(|_| zone > 0).unwrap_or_default();
+    let zone =
+        if zone > 0 { message.get(HEADER_OCTETS..HEADER_OCTETS + zone + 4).unwrap_or_default() } else { &[] };
     let mut reply = vec![0; HEADER_OCTETS];
     if let Some(id) = message.first_chunk::<2>() {
         reply[..2].copy_from_slice(id);
     }
-    (reply[2], reply[3], reply[5]) = (ANSWER, (rcode.0 & 15) as u8, u8::from(!zone.is_empty()));
+    reply[2] = ANSWER;
+    reply[3] = (rcode.0 & 15) as u8;
+    reply[5] = u8::from(!zone.is_empty());
     reply.extend_from_slice(zone);
     reply
 }

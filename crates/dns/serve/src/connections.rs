@@ -125,7 +125,8 @@ impl Connections {
         transport: Transport,
         client: Option<IpAddr>,
     ) -> Option<ConnectionSlot> {
-        let (turn, leave) = (Cell::default(), Rc::default());
+        let turn = Cell::default();
+        let leave = Rc::default();
         let slot = ConnectionSlot { connections: Rc::clone(self), transport, client: None, turn, leave };
         if let Some(client) = client {
             return slot.taken_by(client);
@@ -139,10 +140,7 @@ impl Connections {
         let mut state = self.state.borrow_mut();
         let turn = state.next_turn();
         let line = line(&mut state);
-        let displaced = match line.len() >= self.limits.tcp_connections_max {
-            true => line.pop_first(),
-            false => None,
-        };
+        let displaced = if line.len() >= self.limits.tcp_connections_max { line.pop_first() } else { None };
         line.insert(turn, Rc::clone(&slot.leave));
         drop(state);
         slot.turn.set(turn);
@@ -228,17 +226,17 @@ impl Connections {
             }
             OpenedTransfer::Stream(outgoing) => {
                 let client_key = client_key(asker.client);
-                let place = match is_old_tls {
-                    true => Err((
+                let place = if is_old_tls {
+                    Err((
                         Rcode::REFUSED,
                         "zone transfers over TLS require TLS 1.3, but the client used an older version",
-                    )),
-                    false => self
-                        .state
+                    ))
+                } else {
+                    self.state
                         .borrow_mut()
                         .transfer_slots
                         .take(client_key)
-                        .map_err(|why| (Rcode::SERVFAIL, why)),
+                        .map_err(|why| (Rcode::SERVFAIL, why))
                 };
                 if let Err((rcode, why)) = place {
                     self.count(Counter::TransferRefused);
@@ -388,8 +386,9 @@ impl Transfer {
     pub(super) fn cut_off(mut self, waited: Duration) {
         self.pace.add(0, waited);
         let Some(untold) = self.connections.permit_log_line() else { return };
-        let (zone, client, TransferPace { octets, waited }) =
-            (&self.outgoing.zone().name, self.client, self.pace);
+        let zone = &self.outgoing.zone().name;
+        let client = self.client;
+        let TransferPace { octets, waited } = self.pace;
         let seconds = waited.as_secs();
         pointsman_log::warn!(target: LOG_TARGET, event = "transfer.slow", %zone, %client, octets, seconds, untold, "{client} was disconnected for fetching {zone} too slowly: it read {octets} octets in {seconds} s");
     }
@@ -399,7 +398,8 @@ impl Transfer {
         self.complete = true;
         let client = self.client;
         let zone = self.outgoing.zone();
-        let (name, serial) = (&zone.name, zone.serial.0);
+        let name = &zone.name;
+        let serial = zone.serial.0;
         match self.outgoing.from() {
             Some(from) => {
                 pointsman_log::info!(target: LOG_TARGET, event = "transfer.sent", zone = %name, serial, from = from.0, %client, "{client} has fetched the changes to {name} from {from} to {serial}");

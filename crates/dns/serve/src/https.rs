@@ -213,7 +213,9 @@ mod tests {
         };
         let message = |counts: [u8; 2], records: &[Vec<u8>]| {
             let mut message = ask(0, &Name::parse("a.example").unwrap(), RecordType::A, None);
-            (message[2], message[7], message[9]) = (0x84, counts[0], counts[1]);
+            message[2] = 0x84;
+            message[7] = counts[0];
+            message[9] = counts[1];
             [&message[..], &records.concat()].concat()
         };
         let of = |counts, records: &[Vec<u8>]| fresh_for(&message(counts, records));

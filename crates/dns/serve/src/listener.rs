@@ -60,7 +60,8 @@ impl StreamListener {
 
     /// Accepts connections until shutdown.
     pub(super) async fn keep(self, connections: Rc<Connections>, secure: Option<Secure>, tasks: TaskTracker) {
-        let (transport, balancers) = (self.transport(), self.balancers);
+        let transport = self.transport();
+        let balancers = self.balancers;
         let acceptor = secure.and_then(|secure| secure.acceptor(transport));
         if acceptor.is_none() && transport.is_encrypted() {
             // Refuse all clients rather than serve an encrypted listener in clear text.

@@ -31,7 +31,8 @@ impl AnswerMeter {
     /// thread, so it belongs on a thread that may block.
     pub fn read<T>(&self, look: impl FnOnce(&AnswerTotals, Mono) -> T) -> T {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let (layout, now) = (state.catch_up(), Clock.mono());
+        let layout = state.catch_up();
+        let now = Clock.mono();
         state.ledger.collect(layout.as_ref(), now);
         look(&state.ledger, now)
     }

@@ -160,7 +160,8 @@ impl Batch {
     pub fn return_address(&mut self, nth: usize) -> ReturnAddress {
         // SAFETY: as in `answer`.
         let memory = unsafe { self.memory.as_mut() };
-        let (header, slot) = (&memory.headers[nth].msg_hdr, &mut memory.slots[nth]);
+        let header = &memory.headers[nth].msg_hdr;
+        let slot = &mut memory.slots[nth];
         let control_len = from_destination(&mut slot.control.0, header.msg_controllen as usize);
         ReturnAddress { name: slot.name, name_len: header.msg_namelen, control: slot.control.0, control_len }
     }
@@ -170,9 +171,11 @@ impl Batch {
         // SAFETY: as in `answer`.
         let memory = unsafe { self.memory.as_mut() };
         let slot = &mut memory.slots[0];
-        (slot.name, slot.control.0) = (to.name, to.control);
+        slot.name = to.name;
+        slot.control.0 = to.control;
         let header = &mut memory.headers[0].msg_hdr;
-        (header.msg_namelen, header.msg_controllen) = (to.name_len, to.control_len as _);
+        header.msg_namelen = to.name_len;
+        header.msg_controllen = to.control_len as _;
         let len = reply.len().min(OCTETS);
         slot.reply[..len].copy_from_slice(&reply[..len]);
         memory.replies[0].iov_len = len;
@@ -222,7 +225,8 @@ impl Batch {
     fn groups(&self, replied: u32, together: bool) -> Groups {
         // SAFETY: as in `answer`; this one only reads.
         let memory = unsafe { self.memory.as_ref() };
-        let (mut rest, mut groups) = (replied, Groups { masks: [0; BATCH], count: 0 });
+        let mut rest = replied;
+        let mut groups = Groups { masks: [0; BATCH], count: 0 };
         let together = together && memory.may_share_a_port(replied);
         while rest != 0 {
             let first = rest & rest.wrapping_neg();
@@ -238,7 +242,8 @@ impl Batch {
     fn push(&mut self, socket: &impl AsFd, groups: &[u32]) -> Pushed {
         self.lay_out(groups);
         let at = self.memory.as_ptr();
-        let (mut next, mut pushed) = (0, Pushed::default());
+        let mut next = 0;
+        let mut pushed = Pushed::default();
         while let Some(group) = groups.get(next) {
             // SAFETY: the descriptor is open as long as it is borrowed. The headers from `next` on are ours,
             // one for each group. Their pointers lead to our own memory: addresses and control messages as
@@ -276,8 +281,8 @@ impl Batch {
             // group is empty, no message is in two groups, and their numbers are below `BATCH`: so `out`,
             // `first` and `laid` are in bounds. The pointers are derived from `at`, see `new`.
             unsafe {
-                let (query, header) =
-                    (addr_of_mut!((*at).headers[first].msg_hdr), addr_of_mut!((*at).outgoing[out].msg_hdr));
+                let query = addr_of_mut!((*at).headers[first].msg_hdr);
+                let header = addr_of_mut!((*at).outgoing[out].msg_hdr);
                 let control = addr_of_mut!((*at).slots[first].control);
                 (*header).msg_name = (*query).msg_name;
                 (*header).msg_namelen = (*query).msg_namelen;
@@ -424,9 +429,10 @@ impl Answered<'_> {
 /// # Errors
 /// Those of setsockopt(2).
 pub(crate) fn enable_packet_info(socket: impl AsFd, ipv6: bool) -> io::Result<()> {
-    match ipv6 {
-        true => set_option(socket, libc::IPPROTO_IPV6, libc::IPV6_RECVPKTINFO, 1),
-        false => set_option(socket, libc::IPPROTO_IP, libc::IP_PKTINFO, 1),
+    if ipv6 {
+        set_option(socket, libc::IPPROTO_IPV6, libc::IPV6_RECVPKTINFO, 1)
+    } else {
+        set_option(socket, libc::IPPROTO_IP, libc::IP_PKTINFO, 1)
     }
 }
 
@@ -436,9 +442,10 @@ pub(crate) fn enable_packet_info(socket: impl AsFd, ipv6: bool) -> io::Result<()
 /// # Errors
 /// Those of setsockopt(2).
 pub(crate) fn ignore_path_mtu(socket: impl AsFd, ipv6: bool) -> io::Result<()> {
-    match ipv6 {
-        true => set_option(socket, libc::IPPROTO_IPV6, libc::IPV6_MTU_DISCOVER, libc::IPV6_PMTUDISC_OMIT),
-        false => set_option(socket, libc::IPPROTO_IP, libc::IP_MTU_DISCOVER, libc::IP_PMTUDISC_OMIT),
+    if ipv6 {
+        set_option(socket, libc::IPPROTO_IPV6, libc::IPV6_MTU_DISCOVER, libc::IPV6_PMTUDISC_OMIT)
+    } else {
+        set_option(socket, libc::IPPROTO_IP, libc::IP_MTU_DISCOVER, libc::IP_PMTUDISC_OMIT)
     }
 }
 

@@ -81,7 +81,7 @@ pub(super) async fn keep(
         }
         match connections.enter(Transport::Quic, Some(client)) {
             Some(slot) => {
-                drop(tasks.spawn_local(serve(incoming, Asker { client, transport: Transport::Quic }, slot)))
+                drop(tasks.spawn_local(serve(incoming, Asker { client, transport: Transport::Quic }, slot)));
             }
             None => incoming.refuse(),
         }
@@ -115,9 +115,10 @@ impl AsyncUdpSocket for PausableSocket {
         buffers: &mut [IoSliceMut<'_>],
         about: &mut [RecvMeta],
     ) -> Poll<io::Result<usize>> {
-        match self.closed.load(Ordering::Relaxed) {
-            true => Poll::Pending,
-            false => self.socket.poll_recv(context, buffers, about),
+        if self.closed.load(Ordering::Relaxed) {
+            Poll::Pending
+        } else {
+            self.socket.poll_recv(context, buffers, about)
         }
     }
     fn create_io_poller(self: Arc<Self>) -> Pin<Box<dyn UdpPoller>> {
@@ -162,7 +163,8 @@ fn open(
     config.transport_config(Arc::new(transport));
     let opened = TokioRuntime.wrap_udp_socket(socket).and_then(|socket| {
         let socket = Arc::new(PausableSocket { socket, closed: AtomicBool::new(false) });
-        let (shared, runtime) = (Arc::clone(&socket), Arc::new(TokioRuntime));
+        let shared = Arc::clone(&socket);
+        let runtime = Arc::new(TokioRuntime);
         let endpoint =
             Endpoint::new_with_abstract_socket(EndpointConfig::default(), Some(config), shared, runtime)?;
         Ok((endpoint, socket))
@@ -199,7 +201,8 @@ async fn serve_queries(
         match timeout_at(deadline, connection.accept_bi()).await {
             Ok(Ok((send, receive))) => {
                 slot.mark_active();
-                let (connection, connections) = (connection.clone(), Rc::clone(connections));
+                let connection = connection.clone();
+                let connections = Rc::clone(connections);
                 queries.spawn_local(async move {
                     if serve_stream(send, receive, &asker, &connections).await.is_err() {
                         connection.close(PROTOCOL_ERROR, b"");
@@ -348,7 +351,8 @@ mod tests {
     #[tokio::test]
     async fn the_socket_is_not_read_before_it_is_free() {
         let (socket, secure, client) = place();
-        let (free, reads) = (CancellationToken::new(), socket.try_clone().unwrap());
+        let free = CancellationToken::new();
+        let reads = socket.try_clone().unwrap();
         let serving = async {
             tokio::task::spawn_local(keep(
                 reads,
@@ -372,11 +376,13 @@ mod tests {
     async fn a_client_during_shutdown_is_served_by_the_successor() {
         let (socket, secure, client) = place();
         let keep = |connections: &Rc<Connections>| {
-            let (socket, connections) = (socket.try_clone().unwrap(), Rc::clone(connections));
+            let socket = socket.try_clone().unwrap();
+            let connections = Rc::clone(connections);
             tokio::task::spawn_local(keep(socket, None, connections, secure.clone(), TaskTracker::new()))
         };
         let serving = async {
-            let (ending, successor) = (connections(), connections());
+            let ending = connections();
+            let successor = connections();
             let ends = keep(&ending);
             ending.stop.cancel();
             let connecting = client.connect(socket.local_addr().unwrap(), "localhost").unwrap();

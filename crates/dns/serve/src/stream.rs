@@ -31,7 +31,8 @@ pub(super) async fn serve_queries(
     is_old_tls: bool,
 ) -> Result<(), ConnectionBroken> {
     let connections = &slot.connections;
-    let (mut input, mut output) = (Vec::new(), Vec::new());
+    let mut input = Vec::new();
+    let mut output = Vec::new();
     let mut running: Option<Transfer> = None;
     let idle = connections.limits.tcp_idle;
     loop {
@@ -124,7 +125,8 @@ async fn send_transfer_part(
     idle: Duration,
     mut transfer: Transfer,
 ) -> Result<Transfer, ConnectionBroken> {
-    let (octets, start) = (output.len(), Instant::now());
+    let octets = output.len();
+    let start = Instant::now();
     let time_limit = idle.min(transfer.time_limit(octets));
     let written = write(stream, output, time_limit).await;
     let waited = start.elapsed();
@@ -300,7 +302,8 @@ mod tests {
         };
         let (mut ours, _theirs) = tokio::io::duplex(16);
         transfer.taken(0, WAIT_MAX - Duration::from_millis(50));
-        let (start, idle) = (Instant::now(), Duration::from_secs(60));
+        let start = Instant::now();
+        let idle = Duration::from_secs(60);
         let handed = send_transfer_part(&mut ours, &mut vec![0; 100], idle, transfer).await;
         assert!(handed.is_err() && start.elapsed() < Duration::from_secs(20));
         // The idle limit applies to transfers too.

@@ -52,7 +52,8 @@ impl Worker {
             self;
         let connections = Connections::new(table, limits, stop, published, updates, tap);
         let secure = certificate.clone().map(Secure::new);
-        let (tasks, endpoints) = (TaskTracker::new(), TaskTracker::new());
+        let tasks = TaskTracker::new();
+        let endpoints = TaskTracker::new();
         let accepting = async {
             if let Some(certificate) = certificate {
                 tasks.spawn_local(watch_certificate(certificate, connections.stop.clone()));
@@ -62,7 +63,8 @@ impl Worker {
             }
             for socket in quic {
                 if let Some(secure) = &secure {
-                    let (connections, free) = (Rc::clone(&connections), quic_free.clone());
+                    let connections = Rc::clone(&connections);
+                    let free = quic_free.clone();
                     endpoints.spawn_local(quic::keep(
                         socket,
                         free,

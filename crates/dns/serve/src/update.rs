@@ -89,7 +89,8 @@ impl UpdateSender {
 impl UpdateQueue {
     /// An empty queue and its sender.
     pub fn open() -> (UpdateSender, Self) {
-        let ((sender, requests), dropped) = (mpsc::channel(QUEUED_MAX), Arc::<AtomicU64>::default());
+        let (sender, requests) = mpsc::channel(QUEUED_MAX);
+        let dropped = Arc::<AtomicU64>::default();
         (UpdateSender { requests: sender, dropped: Arc::clone(&dropped) }, Self { requests, dropped })
     }
 

@@ -42,7 +42,8 @@ impl SignatureCache {
         let made = entries.as_chunks::<ENTRY>().0.iter().filter_map(|entry| {
             let (digest, rest) = entry.split_first_chunk()?;
             let (times, signature) = rest.split_at(8);
-            let (inception, expiration) = (number(times), number(&times[4..]));
+            let inception = number(times);
+            let expiration = number(&times[4..]);
             Some((
                 *digest,
                 CachedSignature {

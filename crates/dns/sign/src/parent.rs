@@ -98,12 +98,13 @@ impl ParentDsSets {
         if !self.sets.iter().any(Vec::is_empty) {
             return ParentView::Agrees { at, tags };
         }
-        match expected {
-            true => ParentView::Differs {
+        if expected {
+            ParentView::Differs {
                 at,
                 why: format!("a server of the parent has no DS any more: resolvers treat {zone} as unsigned"),
-            },
-            false => ParentView::Without { at },
+            }
+        } else {
+            ParentView::Without { at }
         }
     }
 }
@@ -118,7 +119,8 @@ mod tests {
         let zone = Name::parse("example").unwrap();
         let random = ring::rand::SystemRandom::new();
         let make = || SigningKey::generate(Algorithm::Ed25519, Flags::SecureEntryPoint, &random).unwrap().0;
-        let (ours, theirs) = (make(), make());
+        let ours = make();
+        let theirs = make();
         let at = Timestamp::UNIX_EPOCH;
         let mut ring = KeyRing::new();
         ring.keys.push(KeyRecord::new(ours.tag(), ours.algorithm(), Role::Csk, at));

@@ -81,7 +81,7 @@ impl KeyRing {
         let before = self.longer_before(now);
         let Some(kept) = self.timing.filter(|kept| *kept != timing) else {
             self.timing = Some(timing);
-            self.before = self.before.filter(|_| before.is_some());
+            self.before = if before.is_some() { self.before } else { None };
             return;
         };
         let longer = before.map_or(kept, |before| before.max(kept));
@@ -141,7 +141,9 @@ impl KeyRing {
             key.pending = false;
         }
         // Until this moment caches may have fetched answers that were served under the earlier times.
-        if let Some((before, until)) = self.before.as_mut().filter(|_| !self.in_force) {
+        if !self.in_force
+            && let Some((before, until)) = self.before.as_mut()
+        {
             *until = later(now, before.longest());
         }
         self.in_force = true;
@@ -389,7 +391,8 @@ impl KeyRing {
         for key in self.keys.iter_mut().filter(|key| key.state().0 < KeyState::Retired) {
             *key = KeyRecord::new(key.tag, key.algorithm, key.role, key.life.generated);
         }
-        (self.unsign, self.in_force) = (None, true);
+        self.unsign = None;
+        self.in_force = true;
         true
     }
 

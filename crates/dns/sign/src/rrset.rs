@@ -92,7 +92,8 @@ impl Signer {
     ) {
         let apex = keys.zone().as_wire();
         let labels = label_count(set.owner) - usize::from(is_wildcard(set.owner));
-        let (whole, times) = (validity, keys.times());
+        let whole = validity;
+        let times = keys.times();
         let validity = validity.jittered(pointsman_wire::hash_name(set.owner) ^ u64::from(set.rtype.0) << 40);
         let Self { message, kept, made, new_signatures, due_in } = self;
         message.clear();

@@ -70,9 +70,10 @@ impl KeySync {
             // A store that was restored from a backup must not bring back older keys: a parent may point at newer
             // ones.
             (Some(shared), Some(_)) => {
-                match last.is_some_and(|last| last.digest == shared.digest || last.version > shared.version) {
-                    true => Self::Offer,
-                    false => Self::Take,
+                if last.is_some_and(|last| last.digest == shared.digest || last.version > shared.version) {
+                    Self::Offer
+                } else {
+                    Self::Take
                 }
             }
         }
@@ -152,7 +153,8 @@ mod tests {
         let zone = Name::parse("x.test").unwrap();
         let files = BTreeMap::from([("13-00001.pem".to_owned(), "a key".to_owned())]);
         let keys = KeyBundle { ring: KeyRing::new(), files };
-        let (ours, theirs) = (KeyCipher::new(&Secret::new("one\n")), KeyCipher::new(&Secret::new("two")));
+        let ours = KeyCipher::new(&Secret::new("one\n"));
+        let theirs = KeyCipher::new(&Secret::new("two"));
         let sealed = ours.seal(&zone, &keys, 7, &SystemRandom::new()).unwrap();
         assert!(!serde_json::to_string(&sealed).unwrap().contains("a key"));
         assert_eq!(sealed.mark, KeyMark { version: 7, digest: ours.digest(&keys) });
@@ -166,7 +168,8 @@ mod tests {
     fn the_newest_keys_win() {
         let mark = |version, digest: &str| KeyMark { version, digest: digest.to_owned() };
         let sync = |shared: Option<&KeyMark>, ours, last: Option<&KeyMark>| KeySync::of(shared, ours, last);
-        let (old, new) = (mark(1, "old"), mark(2, "new"));
+        let old = mark(1, "old");
+        let new = mark(2, "new");
         assert_eq!(sync(None, None, None), KeySync::Same);
         assert_eq!(sync(None, Some("old"), None), KeySync::Offer, "the first site");
         assert_eq!(sync(Some(&old), None, Some(&old)), KeySync::Take, "the directory was lost");

@@ -257,7 +257,9 @@ impl World {
         let now = at(self.now);
         let mut ring = self.ring.take().unwrap_or_else(|| self.kept.clone());
         // It may die when only some of the new keys are made.
-        while let Some(role) = ring.wants(&self.policy, now).filter(|_| self.rng.u8(..) > 20) {
+        while let Some(role) = ring.wants(&self.policy, now)
+            && self.rng.u8(..) > 20
+        {
             ring.keys.push(record(self.next_tag, role, now));
             self.next_tag += 1;
         }

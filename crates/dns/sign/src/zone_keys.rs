@@ -103,15 +103,14 @@ impl ZoneKeys {
                 }
             }
         }
-        let (cds, cdnskeys) = match unsign {
-            true => (vec![Box::from(CDS_DELETE)], vec![Box::from(CDNSKEY_DELETE)]),
-            false => {
-                let wanted = those(|one| one.for_parent);
-                (
-                    sorted(wanted.iter().map(|key| key.ds_rdata(&zone).into()).collect()),
-                    sorted(wanted.iter().map(|key| key.dnskey_rdata().into()).collect()),
-                )
-            }
+        let (cds, cdnskeys) = if unsign {
+            (vec![Box::from(CDS_DELETE)], vec![Box::from(CDNSKEY_DELETE)])
+        } else {
+            let wanted = those(|one| one.for_parent);
+            (
+                sorted(wanted.iter().map(|key| key.ds_rdata(&zone).into()).collect()),
+                sorted(wanted.iter().map(|key| key.dnskey_rdata().into()).collect()),
+            )
         };
         let dnskeys = sorted(published.iter().map(|key| key.dnskey_rdata().into()).collect());
         Ok(Self { zone, dnskey_ttl, times, dnskeys, cds, cdnskeys, key_signers, zone_signers })

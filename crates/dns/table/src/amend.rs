@@ -60,7 +60,8 @@ impl Image {
     pub fn lags_by_more_than(&self, names: usize, updates: &Updates) -> bool {
         let none = ZoneUpdates::default();
         let lags = updates.changed_names(&self.updates, usize::MAX).into_iter().map(|apex| {
-            let (old, new) = (self.updates.get(apex).unwrap_or(&none), updates.get(apex).unwrap_or(&none));
+            let old = self.updates.get(apex).unwrap_or(&none);
+            let new = updates.get(apex).unwrap_or(&none);
             new.changed_names(old, names + 1).len()
         });
         lags.sum::<usize>() > names
@@ -72,7 +73,8 @@ impl Image {
             return zone;
         }
         let none = ZoneUpdates::default();
-        let (before, after) = (old.updates.as_ref().unwrap_or(&none), updates.unwrap_or(&none));
+        let before = old.updates.as_ref().unwrap_or(&none);
+        let after = updates.unwrap_or(&none);
         let apex = old.file.apex.as_wire();
         for name in
             after.changed_names(before, usize::MAX).into_iter().filter(|name| is_at_or_under(name, apex))
@@ -88,7 +90,8 @@ impl Image {
                 let is_empty =
                     zone.find(above).is_none_or(|node| !node.has_sets() && !node.flags().has(Flags::ALIAS));
                 let flips = is_empty && zone.find(above).is_some() != zone.must_exist(above);
-                (child, change) = (above, if flips { self.replace(&mut zone, above, &[]) } else { 0 });
+                child = above;
+                change = if flips { self.replace(&mut zone, above, &[]) } else { 0 };
             }
         }
         zone
@@ -152,17 +155,10 @@ impl ZoneImage {
         let count = node.sets().map(|set| usize::from(set.count)).sum::<usize>();
         let count = count + usize::from(node.flags().has(Flags::ALIAS));
         let covers = usize::from(node.flags().has(Flags::CUT | Flags::DNAME));
-        (self.records, self.covers, self.digest_offset) = match adds {
-            true => (
-                self.records + count,
-                self.covers + covers,
-                self.digest_offset.wrapping_add(digest(&records)),
-            ),
-            false => (
-                self.records - count,
-                self.covers - covers,
-                self.digest_offset.wrapping_sub(digest(&records)),
-            ),
+        (self.records, self.covers, self.digest_offset) = if adds {
+            (self.records + count, self.covers + covers, self.digest_offset.wrapping_add(digest(&records)))
+        } else {
+            (self.records - count, self.covers - covers, self.digest_offset.wrapping_sub(digest(&records)))
         };
     }
 

@@ -149,7 +149,10 @@ impl Answers {
         let network = || subnet.unwrap_or_else(|| Prefix::host(client.address));
         let class = self.audience.as_ref().map(|audience| audience.class_of(&network()));
         // A decision by the resolver's own address is valid for all of its clients (RFC 7871 §7.2.1).
-        let mut scope = class.filter(|_| subnet.is_some()).map_or(0, |class| class.scope);
+        let mut scope = match class {
+            Some(class) if subnet.is_some() => class.scope,
+            _ => 0,
+        };
         let mut decision = Decision(root);
         for _ in 0..DEPTH_MAX {
             let draw = || self.octets.get(draws as usize + decision.offset()..).unwrap_or_default();

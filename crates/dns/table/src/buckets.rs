@@ -96,7 +96,8 @@ fn winner(bucket: u64, candidates: &[(u64, u32)]) -> usize {
     for (position, (cost, weight, name)) in scores.enumerate() {
         let better = best.is_none_or(|(_, least, of, named)| {
             // cost / weight < least / of, without dividing; if both are equal, the name's hash decides.
-            let (mine, theirs) = (u128::from(cost) * u128::from(of), u128::from(least) * u128::from(weight));
+            let mine = u128::from(cost) * u128::from(of);
+            let theirs = u128::from(least) * u128::from(weight);
             mine < theirs || (mine == theirs && name < named)
         });
         if better {
@@ -173,7 +174,8 @@ mod tests {
             left.remove(gone);
             let after = buckets.of(&left);
             for (before, after) in before.iter().zip(after.iter()) {
-                let (before, after) = (all[usize::from(*before)], left[usize::from(*after)]);
+                let before = all[usize::from(*before)];
+                let after = left[usize::from(*after)];
                 assert!(before == after || before == all[gone]);
             }
         }
@@ -188,9 +190,11 @@ mod tests {
 
     #[test]
     fn a_higher_weight_only_gains_buckets() {
-        let (light, heavy) = (candidates(&[("a", 1), ("b", 1)]), candidates(&[("a", 2), ("b", 1)]));
+        let light = candidates(&[("a", 1), ("b", 1)]);
+        let heavy = candidates(&[("a", 2), ("b", 1)]);
         let mut buckets = Buckets::default();
-        let (before, after) = (buckets.of(&light), buckets.of(&heavy));
+        let before = buckets.of(&light);
+        let after = buckets.of(&heavy);
         assert!(before.iter().zip(after.iter()).all(|(before, after)| before == after || *after == 0));
     }
 

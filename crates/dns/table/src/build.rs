@@ -65,7 +65,8 @@ impl Image {
         let services = service_rules(&config.services);
         let layout = Layout { index: index.clone(), lengths: *lengths, zones: rules.clone(), services };
         let names = service_names(&layout, &config.services, &mut diagnostics);
-        let (mut zones, mut read) = (self.zones.clone(), Vec::new());
+        let mut zones = self.zones.clone();
+        let mut read = Vec::new();
         for &number in changed {
             let nth = usize::from(number);
             let zone = self.restored(&rules[nth].apex);
@@ -263,8 +264,9 @@ fn check_target(
 ) {
     let Some(AliasProblem { message, help, lacks_address }) = image.alias_problem(target) else { return };
     let zone = image.layout.zone_of(target.as_wire());
-    match lacks_address && zone.is_some_and(|zone| image.layout.zones[usize::from(zone)].takes_updates) {
-        true => diagnostics.warn(&place(), message).help(format!("unless a dynamic update adds one, {help}")),
-        false => diagnostics.error(&place(), message).help(help),
+    if lacks_address && zone.is_some_and(|zone| image.layout.zones[usize::from(zone)].takes_updates) {
+        diagnostics.warn(&place(), message).help(format!("unless a dynamic update adds one, {help}"))
+    } else {
+        diagnostics.error(&place(), message).help(help)
     };
 }

@@ -203,26 +203,26 @@ impl Builder<'_> {
         let nodes = suffixes(name.as_wire()).filter_map(|above| self.find(above));
         if let Some(cover) = nodes.filter(|node| node.is_cut() || redirects(node)).last() {
             let shown = ShowName(cover.name());
-            return Some(match cover.is_cut() {
-                true => (
+            return Some(if cover.is_cut() {
+                (
                     format!("{name} lies at or below {shown}, which is delegated"),
                     Some("its name servers answer for it: configure the service there"),
-                ),
-                false => (
+                )
+            } else {
+                (
                     format!("{name} lies below the DNAME at {shown}"),
                     Some("the DNAME redirects it: choose another name"),
-                ),
+                )
             });
         }
         if self.find(name.as_wire())?.flags().has(Flags::SERVICE) {
             return Some((format!("{name} already belongs to a service"), None));
         }
         let set = self.zone.find(name.as_wire())?.sets().find(|set| excludes(given, set.rtype()))?;
-        let help = match leads {
-            true => {
-                "delete that record: the service answers with a CNAME, which cannot coexist with other records"
-            }
-            false => "delete that record: the service provides this type",
+        let help = if leads {
+            "delete that record: the service answers with a CNAME, which cannot coexist with other records"
+        } else {
+            "delete that record: the service provides this type"
         };
         Some((format!("{name} has a record of type {} at {}", set.rtype(), set.place(0)), Some(help)))
     }

@@ -187,13 +187,14 @@ impl<'s> Encoding<'s> {
         if let Some((_, there)) = variants.iter().find(|(those, _)| known[those.clone()] == *regions) {
             return *there;
         }
-        let decision =
-            match regions.iter().any(|region| !self.addresses.is_as_configured(self.service, *region)) {
-                true => self.weighted(&self.addresses.subsets(self.service, regions), |this, records| {
-                    this.subset(records, regions)
-                }),
-                false => self.fixed(regions),
-            };
+        let decision = if regions.iter().any(|region| !self.addresses.is_as_configured(self.service, *region))
+        {
+            self.weighted(&self.addresses.subsets(self.service, regions), |this, records| {
+                this.subset(records, regions)
+            })
+        } else {
+            self.fixed(regions)
+        };
         let from = self.scratch.regions.len();
         self.scratch.regions.extend_from_slice(regions);
         self.scratch.variants.push((from..self.scratch.regions.len(), decision));
@@ -245,7 +246,8 @@ impl<'s> Encoding<'s> {
     /// Appends to the last set which of these regions have records in it. `regions` must be sorted.
     fn sources(&mut self, rtype: RecordType, regions: &[RegionId]) {
         let octets = &mut self.scratch.records;
-        let (count_at, mut count) = (octets.len(), 0u16);
+        let count_at = octets.len();
+        let mut count = 0u16;
         octets.extend([0; 2]);
         for (position, (region, records)) in self.service.answers.iter().enumerate() {
             if regions.binary_search(region).is_ok() && records.set(rtype).is_some() {

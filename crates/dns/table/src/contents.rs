@@ -148,7 +148,8 @@ impl Image {
                 now.changed.changed_names(&before.changed, usize::MAX).into_iter(),
             );
         }
-        let (mut mine, mut theirs) = (self.contents(zone), old.contents(old_zone));
+        let mut mine = self.contents(zone);
+        let mut theirs = old.contents(old_zone);
         let present = std::iter::from_fn(|| mine.next(self));
         let gone = std::iter::from_fn(|| theirs.next(old));
         let gone = gone.filter(|node| !now.find(node.name()).is_some_and(|node| node.has_sets()));
@@ -252,7 +253,8 @@ fn changes_at<'n>(
     before: &ZoneImage,
     names: impl Iterator<Item = &'n [u8]>,
 ) -> ZoneDifference {
-    let (mut deleted, mut added) = (Vec::new(), Vec::new());
+    let mut deleted = Vec::new();
+    let mut added = Vec::new();
     for name in names {
         let nodes = [before.find(name), now.find(name)];
         if matches!(&nodes, [Some(old), Some(new)] if same(old, new)) {
@@ -270,9 +272,10 @@ fn changes_at<'n>(
             return ZoneDifference::Whole;
         }
     }
-    match deleted.is_empty() && added.is_empty() {
-        true => ZoneDifference::None,
-        false => ZoneDifference::Records { deleted, added },
+    if deleted.is_empty() && added.is_empty() {
+        ZoneDifference::None
+    } else {
+        ZoneDifference::Records { deleted, added }
     }
 }
 

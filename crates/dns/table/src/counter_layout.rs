@@ -55,7 +55,9 @@ impl CounterLayout {
             None => config.services.ids().collect(),
         };
         let mut firsts = vec![Self::NOT_COUNTED; config.services.len()];
-        let (mut services, mut positions, mut counters) = (Vec::new(), HashMap::new(), 0);
+        let mut services = Vec::new();
+        let mut positions = HashMap::new();
+        let mut counters = 0;
         for id in chosen {
             let name = config.services.name(id);
             if positions.contains_key(name) {

@@ -207,11 +207,14 @@ impl Image {
     pub fn addresses(&self, name: &Name) -> Option<(Vec<IpAddr>, u32)> {
         let Found::Node(node) = self.locate(name.as_wire(), false) else { return None };
         let sets = node.sets().filter(|set| matches!(set.rtype, RecordType::A | RecordType::AAAA));
-        let (mut addresses, mut ttl) = (Vec::new(), u32::MAX);
-        for set in sets.filter(|_| self.service_at(&node).is_none()) {
-            ttl = ttl.min(u32::from_be_bytes(set.ttl()));
-            let spans = set.data_spans().filter_map(|(at, len)| set.records.get(at..at + len));
-            addresses.extend(spans.filter_map(address));
+        let mut addresses = Vec::new();
+        let mut ttl = u32::MAX;
+        if self.service_at(&node).is_none() {
+            for set in sets {
+                ttl = ttl.min(u32::from_be_bytes(set.ttl()));
+                let spans = set.data_spans().filter_map(|(at, len)| set.records.get(at..at + len));
+                addresses.extend(spans.filter_map(address));
+            }
         }
         (!addresses.is_empty()).then_some((addresses, ttl))
     }

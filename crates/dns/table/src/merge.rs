@@ -41,7 +41,8 @@ impl Image {
     /// The sets that a name of a zone has with these updated ones.
     pub fn merge(&self, zone: u16, name: &[u8], updated: &[UpdatedSet]) -> Merged {
         let Some(zone) = self.numbered(zone) else { return Merged::default() };
-        let (file, mut conflicts) = (zone.file_sets(name), Vec::new());
+        let file = zone.file_sets(name);
+        let mut conflicts = Vec::new();
         let mut applied: Vec<&UpdatedSet> = updated.iter().collect();
         // If two updated sets exclude each other, the newer one wins.
         applied.sort_by_key(|updated| updated.at);
@@ -57,7 +58,7 @@ impl Image {
             match (0..applied.len()).find_map(alone).or_else(|| (0..applied.len()).find_map(with_other_sets))
             {
                 Some((nth, reason)) => {
-                    conflicts.push(Conflict { rtype: applied.remove(nth).set.rtype, reason })
+                    conflicts.push(Conflict { rtype: applied.remove(nth).set.rtype, reason });
                 }
                 None => break sets.into_iter().cloned().collect::<Vec<_>>(),
             }
@@ -76,7 +77,8 @@ impl Image {
 
     /// What a set conflicts with, whatever other sets its name has.
     fn intrinsic_conflict(&self, zone: &ZoneImage, name: &[u8], set: &Rrset) -> Option<ConflictReason> {
-        let (layout, rtype) = (&self.layout, set.rtype);
+        let layout = &self.layout;
+        let rtype = set.rtype;
         let is_signed = layout.zones[usize::from(zone.number)].max_ttl.is_some();
         let lower = layout.zone_of(name).filter(|lower| *lower != zone.number);
         let lower = lower.map(|lower| &layout.zones[usize::from(lower)].apex);
@@ -87,7 +89,9 @@ impl Image {
                 is_signed && is_cut && rtype == RecordType::NS && node.is_some_and(|node| node.is_cut());
             return is_needed.then_some(ConflictReason::Delegation);
         }
-        if let Some(lower) = lower.filter(|_| !is_cut || !matches!(rtype, RecordType::NS | RecordType::DS)) {
+        if let Some(lower) = lower
+            && (!is_cut || !matches!(rtype, RecordType::NS | RecordType::DS))
+        {
             return Some(ConflictReason::LowerZone(lower.clone()));
         }
         let service = node.and_then(|node| node.service()).map(|id| &layout.services[id.position()]);
@@ -95,9 +99,10 @@ impl Image {
         if let Some(service) = service.filter(|service| delegates || excludes(&service.types, rtype)) {
             return Some(ConflictReason::Service(service.name.clone()));
         }
-        let is_above_service = match name.len() == zone.apex_len {
-            true => !zone.file.services.is_empty(),
-            false => node.is_some_and(|node| node.flags().has(Flags::ABOVE_SERVICE)),
+        let is_above_service = if name.len() == zone.apex_len {
+            !zone.file.services.is_empty()
+        } else {
+            node.is_some_and(|node| node.flags().has(Flags::ABOVE_SERVICE))
         };
         let is_single =
             matches!(rtype, RecordType::CNAME | RecordType::ALIAS | RecordType::DNAME | RecordType::SOA);

@@ -196,7 +196,8 @@ impl<'t> Node<'t> {
             let [rtype, count, records, tail] = read_entry(entry);
             let middle = start + usize::from(records);
             let end = middle + usize::from(tail);
-            let (records, tail) = (bodies.get(start..middle), bodies.get(middle..end));
+            let records = bodies.get(start..middle);
+            let tail = bodies.get(middle..end);
             start = end;
             Set::new(
                 RecordType(rtype),
@@ -262,7 +263,8 @@ pub(super) fn add_flags(memory: &mut [u8], node: u32, flags: u8) {
 
 /// Makes a node the `nth` name of a service.
 pub(super) fn link_service(memory: &mut [u8], node: u32, service: ServiceId, nth: usize) {
-    let (at, link) = (node as usize + LINK_AT, (service.position() << NAME_BITS | nth) as u32);
+    let at = node as usize + LINK_AT;
+    let link = (service.position() << NAME_BITS | nth) as u32;
     memory[at..at + 4].copy_from_slice(&link.to_ne_bytes());
     add_flags(memory, node, Flags::SERVICE);
 }

@@ -102,7 +102,8 @@ impl Table {
     /// service in order.
     #[must_use]
     pub fn with_signatures(mut self, signed: Arc<Signed>, unions: Vec<Option<Arc<SignedPart>>>) -> Self {
-        (self.signed, self.unions) = (Some(signed), unions);
+        self.signed = Some(signed);
+        self.unions = unions;
         self
     }
 

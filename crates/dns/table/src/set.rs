@@ -128,7 +128,8 @@ impl<'t> Set<'t> {
     ) -> Option<&'n [u8]> {
         // Pointers lead into the question, or to an earlier place in the records after it.
         let records_at = QUESTION_AT + owner.len() + 4;
-        let (mut rest, mut len) = (self.records.get(at..)?, 0);
+        let mut rest = self.records.get(at..)?;
+        let mut len = 0;
         for _ in 0..NAME_OCTETS_MAX {
             if let [high @ 0xc0..=0xff, low, ..] = rest {
                 let to = usize::from(u16::from_be_bytes([*high, *low]) & !POINTER);
@@ -140,7 +141,8 @@ impl<'t> Set<'t> {
             }
             let (label, after) = rest.split_at_checked(usize::from(*rest.first()?) + 1)?;
             buffer.get_mut(len..len + label.len())?.copy_from_slice(label);
-            (rest, len) = (after, len + label.len());
+            rest = after;
+            len += label.len();
             if label.len() == 1 {
                 return buffer.get(..len);
             }
@@ -431,7 +433,8 @@ mod tests {
     #[test]
     fn answers_for_an_ancestor_of_the_question() {
         // Like the SOA record in a negative answer, and the NS records in a referral.
-        let (owner, qname) = (Name::parse("x").unwrap(), Name::parse("not.there.x").unwrap());
+        let owner = Name::parse("x").unwrap();
+        let qname = Name::parse("not.there.x").unwrap();
         let encoded = encode(&owner, RecordType::SOA, &[SOA]);
         let skipped = qname.as_wire().len() - owner.as_wire().len();
         let lines = sent(&set(&owner, &encoded), &qname, &[], 12 + skipped, owner.as_wire().len());

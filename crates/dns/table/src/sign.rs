@@ -117,7 +117,8 @@ impl<'a> Signing<'a> {
         for (nth, (zone, old)) in self.zones.iter_mut().zip(&earlier.zones).enumerate() {
             let (Some(zone), Some(old)) = (zone, old) else { continue };
             if Arc::ptr_eq(&zone.image.file, &old.image.file) && zone.keys == old.keys {
-                (*zone, is_reused[nth]) = ((**old).clone(), true);
+                *zone = (**old).clone();
+                is_reused[nth] = true;
             }
         }
         self.items.retain(|(zone, _)| !is_reused[usize::from(*zone)]);
@@ -260,8 +261,8 @@ fn sign_soa(zone: &SignedZone, soa: &[u8]) -> Arc<[u8]> {
 /// family.
 fn dynamic_types(service: &Service) -> BTreeSet<RecordType> {
     let given = service.answers.values().flat_map(Records::sets).map(|(rtype, _)| rtype);
-    let followed = ADDRESSES.into_iter().filter(|_| !service.aliases.is_empty());
-    given.chain(followed).collect()
+    let followed: &[_] = if service.aliases.is_empty() { &[] } else { &ADDRESSES };
+    given.chain(followed.iter().copied()).collect()
 }
 
 /// Signs one node after the other.

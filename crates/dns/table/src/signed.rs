@@ -112,7 +112,10 @@ impl Signed {
     /// The signatures, keys and NSEC records at a name.
     #[inline]
     pub fn block(&self, node: &Node<'_>) -> Option<Block<'_>> {
-        let zone = self.zone(node.zone()).filter(|_| !node.is_glue)?;
+        let zone = self.zone(node.zone())?;
+        if node.is_glue {
+            return None;
+        }
         if node.is_updated {
             return blocks(zone.updated.get(node.name())?)
                 .find(|(at, _)| *at == node.at)
@@ -266,7 +269,8 @@ fn block_at(octets: &[u8], at: u32) -> Option<Block<'_>> {
 fn blocks(octets: &[u8]) -> impl Iterator<Item = (u32, Block<'_>)> {
     let mut at = 0;
     std::iter::from_fn(move || {
-        let (node, block) = (node_at(octets, at), block_at(octets, at)?);
+        let node = node_at(octets, at);
+        let block = block_at(octets, at)?;
         let bodies: usize = block.entries.iter().map(|entry| usize::from(read_entry(entry)[3])).sum();
         at += (HEAD + block.entries.len() * ENTRY + bodies) as u32;
         Some((node, block))

@@ -207,7 +207,7 @@ fn refuses_zones_that_cannot_be_served_together() {
         let wrong = Image::with_services(&[zone("c.d.x", ""), zone("x", text)], &Named::default());
         match text {
             "c.d DNAME elsewhere." => {
-                assert!(wrong.is_ok(), "the zone itself may be redirected by no one above")
+                assert!(wrong.is_ok(), "the zone itself may be redirected by no one above");
             }
             _ => assert!(
                 wrong.unwrap_err().to_string().starts_with("c.d.x:2:1: the zone c.d.x. lies below the DNAME")
@@ -309,7 +309,8 @@ fn an_alias_to_a_zone_of_ours_needs_an_address_there() {
         );
         assert!(output.is_empty() || output.starts_with("x:9:1: "), "{output}");
     }
-    let (wrong, at) = (with_service(&[zone("x", "s ALIAS lb.y.")], "s.x").unwrap_err(), "x:4:1");
+    let wrong = with_service(&[zone("x", "s ALIAS lb.y.")], "s.x").unwrap_err();
+    let at = "x:4:1";
     assert!(wrong.to_string().contains(&format!("s.x. has a record of type ALIAS at {at}")), "{wrong}");
 }
 
@@ -318,7 +319,8 @@ fn an_alias_to_a_zone_of_ours_needs_an_address_there() {
 /// The addresses of one draw: IPv4, IPv6.
 fn drawn(answers: &Answers, rng: &mut Rng) -> (Vec<Ipv4Addr>, Vec<Ipv6Addr>) {
     let (Drawn::Sets(variant), 0) = answers.draw(&ANYBODY, rng) else { panic!("no addresses") };
-    let (mut a, mut aaaa) = (Vec::new(), Vec::new());
+    let mut a = Vec::new();
+    let mut aaaa = Vec::new();
     for (_, set) in variant.sets() {
         let len = set.records.len() / usize::from(set.count);
         for record in set.records.chunks(len) {

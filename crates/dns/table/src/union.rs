@@ -56,7 +56,8 @@ impl Unions {
             self.epoch = signed.epoch();
         }
         let ttl = original_ttl(service);
-        let (mut part, mut block) = (SignedPart::default(), BlockWriter::default());
+        let mut part = SignedPart::default();
+        let mut block = BlockWriter::default();
         for (nth, (name, _)) in service.names.iter().enumerate() {
             let name = name.as_wire();
             let Some(zone) = image.layout.zone_of(name).and_then(|zone| signed.zone(zone)) else { continue };
@@ -86,7 +87,8 @@ impl Unions {
 /// and, with up to [`BUT_ONE_MAX`] regions, all but one. There are too many combinations to sign them all.
 pub(super) fn likely_answers(service: &Service, addresses: &PoolAddresses) -> Vec<Answers> {
     let regions: Vec<RegionId> = service.answers.keys().copied().collect();
-    let but_one = regions.iter().filter(|_| (3..=BUT_ONE_MAX).contains(&regions.len()));
+    let left_out: &[_] = if (3..=BUT_ONE_MAX).contains(&regions.len()) { &regions } else { &[] };
+    let but_one = left_out.iter();
     let but_one = but_one.map(|out| regions.iter().copied().filter(|region| region != out).collect());
     let picks = but_one
         .chain([regions.clone()])
@@ -112,9 +114,10 @@ pub(super) fn unions<'a>(
     service: &Service,
     answers: &'a Answers,
 ) -> impl Iterator<Item = (SetId, Set<'a>)> + use<'a> {
-    let single = match service.aliases.is_empty() {
-        true => service.answers.values().map(|records: &Records| records.sets().len()).sum(),
-        false => 0,
+    let single = if service.aliases.is_empty() {
+        service.answers.values().map(|records: &Records| records.sets().len()).sum()
+    } else {
+        0
     };
     answers.sets().filter(move |(id, _)| id.0 as usize >= single)
 }

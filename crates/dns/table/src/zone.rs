@@ -171,7 +171,7 @@ impl ZoneImage {
             }
         }
         let mut buffer = [0; NAME_OCTETS_MAX];
-        let wildcard = wildcard_below(encloser, &mut buffer).filter(|_| self.has_wildcards);
+        let wildcard = if self.has_wildcards { wildcard_below(encloser, &mut buffer) } else { None };
         match wildcard.and_then(|wildcard| self.find_in(view, wildcard)) {
             Some(node) => Found::Node(node),
             None => Found::Missing(self.apex()),

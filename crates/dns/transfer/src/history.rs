@@ -85,7 +85,8 @@ impl History {
         let mut steps = self.0.range(start..);
         let first = steps.next()?;
         if steps.len() == 0 {
-            let (deleted, added) = (first.deleted.clone(), first.added.clone());
+            let deleted = first.deleted.clone();
+            let added = first.added.clone();
             return Some(Difference { old_soa: first.old_soa.clone(), deleted, added });
         }
         // −1 for deleted, 1 for added, 0 if both. The order of first appearance is kept.

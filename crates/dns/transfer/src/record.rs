@@ -66,7 +66,10 @@ impl<'a> TransferRecord<'a> {
 
     /// The serial, if it is an SOA record.
     pub fn serial(&self) -> Option<Serial> {
-        let five = self.rdata().last_chunk::<20>().filter(|_| self.rtype() == RecordType::SOA)?;
+        let five = self.rdata().last_chunk::<20>()?;
+        if self.rtype() != RecordType::SOA {
+            return None;
+        }
         let [a, b, c, d, ..] = *five;
         Some(Serial(u32::from_be_bytes([a, b, c, d])))
     }
@@ -108,7 +111,8 @@ pub fn difference(old: &[u8], new: &[u8]) -> (Vec<u8>, Vec<u8>) {
     for record in TransferRecords(new) {
         *count.entry(record.octets).or_default() += 1;
     }
-    let (mut deleted, mut added) = (Vec::new(), Vec::new());
+    let mut deleted = Vec::new();
+    let mut added = Vec::new();
     for record in TransferRecords(old) {
         match count.get_mut(record.octets) {
             Some(left) if *left > 0 => *left -= 1,

@@ -98,9 +98,10 @@ pub fn check(message: &[u8], keys: &TsigKeys, now: u64) -> Checked {
     let signed = [&request[..], &variables(&tsig)].concat();
     let bad = |error, key| Checked::Bad { error, key, tsig: Box::new(tsig.clone()) };
     if tsig.mac.len() < full {
-        return match equal(&key.mac(&signed)[..tsig.mac.len()], &tsig.mac) {
-            true => bad(TsigError::BadTrunc, Some(Arc::clone(key))),
-            false => bad(TsigError::BadSig, None),
+        return if equal(&key.mac(&signed)[..tsig.mac.len()], &tsig.mac) {
+            bad(TsigError::BadTrunc, Some(Arc::clone(key)))
+        } else {
+            bad(TsigError::BadSig, None)
         };
     }
     if !equal(&key.mac(&signed), &tsig.mac) {
@@ -187,10 +188,11 @@ impl TsigSigner {
             covered.extend_from_slice(prior);
         }
         covered.extend_from_slice(message);
-        match self.first {
-            true => covered.extend(variables(tsig)),
+        if self.first {
+            covered.extend(variables(tsig));
+        } else {
             // From the second message on, only the timers are signed (RFC 8945 §5.3.1).
-            false => covered.extend(tsig.timers()),
+            covered.extend(tsig.timers());
         }
         covered
     }

@@ -126,10 +126,12 @@ fn reworded(record: &Record, origin: &HickoryName, handler: &Handler) -> Vec<Rec
                 let mut left = set.records_without_rrsigs();
                 left.all(|other| other.data == record.data)
             });
-            match is_last {
-                true if at_apex && rtype == HickoryType::NS => Vec::new(),
-                true => vec![delete_set(rtype)],
-                false => vec![record.clone()],
+            if !is_last {
+                vec![record.clone()]
+            } else if at_apex && rtype == HickoryType::NS {
+                Vec::new()
+            } else {
+                vec![delete_set(rtype)]
             }
         }
         // Hickory treats a record that differs only in its TTL as a duplicate, and changes nothing.
@@ -137,14 +139,15 @@ fn reworded(record: &Record, origin: &HickoryName, handler: &Handler) -> Vec<Rec
             let set = here.into_iter().find(|set| set.record_type() == rtype);
             let same = set.filter(|set| set.ttl() != record.ttl).map(|set| set.records_without_rrsigs());
             let same: Vec<&Record> = same.into_iter().flatten().collect();
-            match same.iter().any(|other| other.data == record.data) {
-                false => vec![record.clone()],
-                true if same.len() == 1 => vec![delete_set(rtype), record.clone()],
-                true => {
-                    let mut gone = record.clone();
-                    (gone.dns_class, gone.ttl) = (DNSClass::NONE, 0);
-                    vec![gone, record.clone()]
-                }
+            if !same.iter().any(|other| other.data == record.data) {
+                vec![record.clone()]
+            } else if same.len() == 1 {
+                vec![delete_set(rtype), record.clone()]
+            } else {
+                let mut gone = record.clone();
+                gone.dns_class = DNSClass::NONE;
+                gone.ttl = 0;
+                vec![gone, record.clone()]
             }
         }
         // An SOA record is valid only at the apex.
@@ -157,8 +160,8 @@ fn reworded(record: &Record, origin: &HickoryName, handler: &Handler) -> Vec<Rec
 fn changed(handler: &Handler, mut before: Sets) -> Result<Vec<(Name, Rrset)>, Rcode> {
     let mut changes = Vec::new();
     for set in at_once(handler.records()).values() {
-        let (owner, rtype) =
-            (name_of(set.name()).ok_or(Rcode::SERVFAIL)?, RecordType(set.record_type().into()));
+        let owner = name_of(set.name()).ok_or(Rcode::SERVFAIL)?;
+        let rtype = RecordType(set.record_type().into());
         let rdatas: Option<BTreeSet<Vec<u8>>> = set.records_without_rrsigs().map(rdata_of).collect();
         let new =
             Rrset { rtype, ttl: set.ttl(), records: rdatas.ok_or(Rcode::FORMERR)?.into_iter().collect() };

@@ -41,8 +41,10 @@ impl Rrset {
     #[must_use]
     pub fn with_serial(&self, serial: Serial) -> Self {
         let mut set = self.clone();
-        for record in set.records.iter_mut().filter(|_| self.rtype == RecordType::SOA) {
-            *record = pointsman_transfer::soa_with_serial(record, serial);
+        if self.rtype == RecordType::SOA {
+            for record in set.records.iter_mut() {
+                *record = pointsman_transfer::soa_with_serial(record, serial);
+            }
         }
         set
     }
@@ -120,7 +122,8 @@ impl ZoneUpdates {
         if old == updated.as_ref() {
             return;
         }
-        let (gone, new) = (size_of(old), size_of(updated.as_ref()));
+        let gone = size_of(old);
+        let new = size_of(updated.as_ref());
         self.size = Size {
             sets: self.size.sets + new.sets - gone.sets,
             records: self.size.records + new.records - gone.records,

@@ -117,7 +117,8 @@ pub fn rdata_of(record: &Record) -> Option<Vec<u8>> {
     let mut encoder = BinEncoder::new(&mut wire);
     encoder.set_name_encoding(NameEncoding::Uncompressed);
     record.data.emit(&mut encoder).ok()?;
-    let (rtype, mut out) = (RecordType(record.record_type().into()), Vec::new());
+    let rtype = RecordType(record.record_type().into());
+    let mut out = Vec::new();
     expand_rdata(rtype, &wire, 0, wire.len(), &mut out)?;
     // A round trip through text normalises the data to what a zone file would give.
     let text = pointsman_wire::ShowRdata { rtype, rdata: &out }.to_string();

@@ -40,14 +40,14 @@ impl fmt::Display for Sender {
 }
 
 fn allows(rule: &UpdateRule, zone: &Name, name: &Name, rtype: RecordType) -> bool {
-    let fits_type = match rule.types.is_empty() {
-        true => !OF_THE_ZONE.contains(&rtype),
-        false => rule.types.contains(&rtype),
-    };
-    let (full, apex) = (name.to_string(), zone.to_string());
-    let relative = match name == zone {
-        true => "@",
-        false => full.strip_suffix(apex.as_str()).map_or(full.as_str(), |head| head.trim_end_matches('.')),
+    let fits_type =
+        if rule.types.is_empty() { !OF_THE_ZONE.contains(&rtype) } else { rule.types.contains(&rtype) };
+    let full = name.to_string();
+    let apex = zone.to_string();
+    let relative = if name == zone {
+        "@"
+    } else {
+        full.strip_suffix(apex.as_str()).map_or(full.as_str(), |head| head.trim_end_matches('.'))
     };
     let full = full.trim_end_matches('.');
     let fits = |pattern: &String| {

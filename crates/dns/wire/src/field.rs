@@ -256,7 +256,8 @@ pub fn expand_rdata(
 /// §4.1.4: "a prior occurrence").
 pub(crate) fn expand_name(message: &[u8], at: usize, out: &mut Vec<u8>) -> Option<usize> {
     let start = out.len();
-    let (mut here, mut taken) = (at, None);
+    let mut here = at;
+    let mut taken = None;
     // Each pointer must lead to before the start of the labels that were read last.
     let mut before = at;
     loop {
@@ -279,7 +280,8 @@ pub(crate) fn expand_name(message: &[u8], at: usize, out: &mut Vec<u8>) -> Optio
                 if target >= before {
                     return None;
                 }
-                (here, before) = (target, target);
+                here = target;
+                before = target;
             }
             _ => return None,
         }

@@ -68,7 +68,8 @@ pub(super) fn parse_host<'a>(words: &mut impl Words<'a>, out: &mut Vec<u8>) -> R
     let is_hex = from_hex(tag.text, out);
     let tag_len = u8::try_from(out.len() - start - HOST_HEAD).ok().filter(|len| is_hex && *len > 0);
     out[start] = tag_len.ok_or_else(|| format!("`{}` is not a tag in hexadecimal", tag.shown()))?;
-    let (key, key_at) = (next(words)?, out.len());
+    let key = next(words)?;
+    let key_at = out.len();
     let is_key = append_base64(key.text, out);
     let key_len = u16::try_from(out.len() - key_at).ok().filter(|len| is_key && *len > 0);
     let key_len = key_len.ok_or_else(|| format!("`{}` is not a key in base 64", key.shown()))?;

@@ -50,7 +50,9 @@ pub(super) fn write(octets: &[u8], f: &mut impl fmt::Write) -> fmt::Result {
         let value = u32::from_be_bytes(*value);
         let off = value.abs_diff(MIDDLE);
         let side = if value >= MIDDLE { plus } else { minus };
-        let (degrees, minutes, millis) = (off / 3_600_000, off / 60_000 % 60, off % 60_000);
+        let degrees = off / 3_600_000;
+        let minutes = off / 60_000 % 60;
+        let millis = off % 60_000;
         write!(f, "{degrees} {minutes} {}.{:03} {side} ", millis / 1000, millis % 1000)?;
     }
     let altitude = i64::from(u32::from_be_bytes(*altitude)) - DEEPEST;
@@ -124,7 +126,8 @@ fn decimals(text: &[u8], places: usize) -> Option<u64> {
 
 /// Centimetres as a digit and a power of ten, rounded down (RFC 1876 §2).
 fn pack(centimetres: u64) -> Option<u8> {
-    let (mut mantissa, mut exponent) = (centimetres, 0);
+    let mut mantissa = centimetres;
+    let mut exponent = 0;
     while mantissa > 9 {
         mantissa /= 10;
         exponent += 1;

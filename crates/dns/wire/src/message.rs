@@ -146,7 +146,8 @@ impl Reader<'_> {
 
     fn record(&mut self) -> Option<MessageRecord> {
         let owner = self.name()?;
-        let (rtype, class) = (RecordType(self.short()?), Class(self.short()?));
+        let rtype = RecordType(self.short()?);
+        let class = Class(self.short()?);
         let ttl = u32::from(self.short()?) << 16 | u32::from(self.short()?);
         let len = usize::from(self.short()?);
         let mut rdata = Vec::with_capacity(len);

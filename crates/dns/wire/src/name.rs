@@ -132,7 +132,8 @@ impl Hash for Name {
 impl Ord for Name {
     /// Canonical order: by labels from the right (RFC 4034 §6.1).
     fn cmp(&self, other: &Self) -> Ordering {
-        let (mine, theirs): (Vec<_>, Vec<_>) = (self.labels().collect(), other.labels().collect());
+        let mine: Vec<_> = self.labels().collect();
+        let theirs: Vec<_> = other.labels().collect();
         mine.iter().rev().cmp(theirs.iter().rev())
     }
 }

@@ -61,7 +61,8 @@ impl<V> NameMap<V> {
             return None;
         }
         let hash = hash_name(name);
-        let (mut trie, mut depth) = (&self.root, 0);
+        let mut trie = &self.root;
+        let mut depth = 0;
         while let Trie::Fork(children) = trie {
             trie = children.get(branch(hash, depth))?;
             depth += 1;
@@ -246,9 +247,11 @@ mod tests {
     fn copies_keep_their_entries_and_know_their_differences() {
         for seed in 0..30 {
             let mut rng = fastrand::Rng::with_seed(seed);
-            let (mut map, mut model) = (NameMap::default(), BTreeMap::new());
+            let mut map = NameMap::default();
+            let mut model = BTreeMap::new();
             for _ in 0..20 {
-                let (copy, copied) = (map.clone(), model.clone());
+                let copy = map.clone();
+                let copied = model.clone();
                 let deletions = rng.f32();
                 for _ in 0..rng.usize(..200) {
                     let name = format!("\x03{:03}\0", rng.u16(..400)).into_bytes();

@@ -47,7 +47,8 @@ pub(super) fn write(mut rest: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Result 
             _ => write!(f, "{}", Ipv6Addr::from(whole))?,
         }
         write!(f, "/{length}")?;
-        (space, rest) = (" ", after);
+        space = " ";
+        rest = after;
     }
     Ok(())
 }

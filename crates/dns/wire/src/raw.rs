@@ -44,9 +44,10 @@ pub fn append_name(text: &[u8], origin: &[u8], out: &mut Vec<u8>) -> Result<(), 
         out.extend_from_slice(origin);
         return Ok(());
     }
-    match append_labels(text, out)? {
-        true => out.push(0),
-        false => out.extend_from_slice(origin),
+    if append_labels(text, out)? {
+        out.push(0);
+    } else {
+        out.extend_from_slice(origin);
     }
     if out.len() - start > NAME_OCTETS_MAX { Err(NameError::NameTooLong) } else { Ok(()) }
 }

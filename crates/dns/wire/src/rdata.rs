@@ -181,7 +181,8 @@ fn parse_field<'a>(
                 Field::Key => words.next_word()?,
                 _ => Some(next()?),
             };
-            let (mut text, mut word) = (Vec::new(), first);
+            let mut text = Vec::new();
+            let mut word = first;
             while let Some(digits) = word {
                 if !digits.text.iter().all(|digit| digit.is_ascii_alphanumeric() || b"+/=".contains(digit)) {
                     return Err(format!("`{}` is not base 64", digits.shown()));
@@ -194,13 +195,14 @@ fn parse_field<'a>(
             }
         }
         Field::Salt | Field::Hash => {
-            let (word, length_at) = (next()?, out.len());
+            let word = next()?;
+            let length_at = out.len();
             out.push(0);
             let good = match field {
                 Field::Salt => word.text == b"-" || from_hex(word.text, out),
                 _ => from_base32(word.text, out) && out.len() > length_at + 1,
             };
-            let len = u8::try_from(out.len() - length_at - 1).ok().filter(|_| good);
+            let len = if good { u8::try_from(out.len() - length_at - 1).ok() } else { None };
             out[length_at] = len.ok_or_else(|| match field {
                 Field::Salt => {
                     format!("`{}` is neither `-` nor up to 255 octets in hexadecimal", word.shown())

@@ -97,7 +97,8 @@ pub(super) fn write(octets: &[u8], f: &mut impl fmt::Write) -> fmt::Result {
 
 /// Whether these octets are valid parameters: keys in order, no duplicates, known values well formed.
 pub(super) fn are_params(octets: &[u8]) -> bool {
-    let (mut last, mut len) = (None, 0);
+    let mut last = None;
+    let mut len = 0;
     for (key, value) in Params(octets) {
         if last >= Some(key) || key == u16::MAX || !is_value(key, value) {
             return false;
@@ -135,7 +136,8 @@ fn split<'a>(word: &Word<'a>) -> Result<(&'a [u8], Option<&'a [u8]>), String> {
     let Some(equals) = word.text.iter().position(|octet| *octet == b'=') else {
         return Ok((word.text, None));
     };
-    let (name, value) = (&word.text[..equals], &word.text[equals + 1..]);
+    let name = &word.text[..equals];
+    let value = &word.text[equals + 1..];
     Ok((name, Some(value.strip_prefix(b"\"").and_then(|value| value.strip_suffix(b"\"")).unwrap_or(value))))
 }
 

@@ -75,7 +75,8 @@ impl Tsig {
     }
 
     fn read(message: &[u8], start: usize, data: &[u8]) -> Option<Self> {
-        let (mut key, mut algorithm) = (Vec::new(), Vec::new());
+        let mut key = Vec::new();
+        let mut algorithm = Vec::new();
         expand_name(message, start, &mut key)?;
         // This name is never compressed (RFC 8945 §4.2), so it is read from the data alone.
         let len = expand_name(data, 0, &mut algorithm)?;
@@ -198,7 +199,8 @@ mod tests {
         tsig().append(&mut twice);
         assert_eq!(Tsig::find(&twice), Err(MalformedTsig));
         let (_, mut answer) = signed(None);
-        (answer[7], answer[11]) = (1, 0);
+        answer[7] = 1;
+        answer[11] = 0;
         assert_eq!(Tsig::find(&answer), Err(MalformedTsig));
     }
 }

@@ -100,7 +100,8 @@ pub fn seconds(text: &[u8]) -> Option<u32> {
     if let Some(value) = decimal(text) {
         return u32::try_from(value).ok();
     }
-    let (mut total, mut rest) = (0u64, text);
+    let mut total = 0u64;
+    let mut rest = text;
     while !rest.is_empty() {
         let digits = rest.iter().position(|octet| !octet.is_ascii_digit())?;
         let unit = match rest[digits].to_ascii_lowercase() {

@@ -71,7 +71,7 @@ pub(super) fn replace_lookalikes(text: &[u8]) -> (Cow<'_, [u8]>, Vec<MisleadingC
                                 continue;
                             }
                             Some(_) => {
-                                say(format!("typographic quotes ({code}) are read as `\"`"), "write `\"`")
+                                say(format!("typographic quotes ({code}) are read as `\"`"), "write `\"`");
                             }
                         }
                         let place = &mut plain.to_mut()[at..at + len];

@@ -87,7 +87,9 @@ fn check_missing_final_dot(owner: Owner<'_>, twice: &[u8], notes: &mut ZoneFindi
             ShowName(&[full, &[0]].concat())
         ))
     };
-    if let Some(first) = owner.sets().next().filter(|_| is_at_or_under(owner.name(), twice)) {
+    if let Some(first) = owner.sets().next()
+        && is_at_or_under(owner.name(), twice)
+    {
         let message =
             format!("this is the name {}, which ends in the zone's name twice", ShowName(owner.name()));
         notes.warn(&first.place(0), message, hint(owner.name()));
@@ -240,7 +242,8 @@ fn check_size(owner: Owner<'_>, set: RecordSet<'_>, notes: &mut ZoneFindings) {
     // Owner (as a pointer), type, class, TTL and length take twelve octets.
     let octets: usize = set.rdatas().map(|rdata| rdata.len() + 12).sum();
     if octets > SET_OCTETS_MAX {
-        let (shown, rtype) = (ShowName(owner.name()), set.rtype());
+        let shown = ShowName(owner.name());
+        let rtype = set.rtype();
         let message = format!(
             "the {rtype} records of {shown} take {octets} octets, but at most {SET_OCTETS_MAX} fit in a message"
         );
@@ -264,7 +267,8 @@ fn check_covered(zone: &Zone, notes: &mut ZoneFindings) {
         };
         let Some(idle) = owner.sets().find(|set| !answered_types.contains(&set.rtype())) else { continue };
         let what = if cover.is_cut(zone) { "delegation of" } else { "DNAME at" };
-        let (rtype, shown) = (idle.rtype(), ShowName(cover.name()));
+        let rtype = idle.rtype();
+        let shown = ShowName(cover.name());
         notes.warn(
             &idle.place(0),
             format!("this {rtype} record is never answered: the {what} {shown} covers it"),

@@ -30,14 +30,16 @@ impl Range {
             let (start, rest) = text.split_at(text.iter().position(|octet| *octet == b'-')?);
             let mut parts = rest[1..].split(|octet| *octet == b'/');
             let number = |digits: &[u8]| u32::try_from(decimal(digits)?).ok();
-            let (stop, step) = (number(parts.next()?)?, parts.next().map_or(Some(1), number)?);
+            let stop = number(parts.next()?)?;
+            let step = parts.next().map_or(Some(1), number)?;
             let range = Self { start: number(start)?, stop, step };
             (parts.next().is_none() && step > 0 && range.start <= stop).then_some(range)
         };
         let range = read().ok_or_else(|| format!("`{shown}` is not a range like 1-254 or 0-100/10"))?;
-        match u64::from(range.stop - range.start) / u64::from(range.step) < LINES_MAX {
-            true => Ok(range),
-            false => Err(format!("`{shown}` generates more than {LINES_MAX} lines")),
+        if u64::from(range.stop - range.start) / u64::from(range.step) < LINES_MAX {
+            Ok(range)
+        } else {
+            Err(format!("`{shown}` generates more than {LINES_MAX} lines"))
         }
     }
 

@@ -86,7 +86,8 @@ impl ZoneBuilder {
                 }
                 let owner = self.owners.len() as u32;
                 self.owners.push(start as u32);
-                let (names, owners) = (&self.names, &self.owners);
+                let names = &self.names;
+                let owners = &self.owners;
                 self.index.insert(hash, owner, |owner| hash_name(name_at(names, owners[owner as usize])));
                 owner
             }

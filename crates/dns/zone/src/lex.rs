@@ -166,7 +166,8 @@ impl<'a> Lexer<'a> {
                 Mark::Blank | Mark::Newline | Mark::Special => break,
             }
         }
-        (self.at, self.last) = (at, start..at);
+        self.at = at;
+        self.last = start..at;
         Ok(Word { text: &self.text[start..at], kind })
     }
 }
@@ -240,7 +241,7 @@ mod tests {
                 match lexer.next_word() {
                     Ok(None) => break,
                     Ok(Some(word)) if word.kind == WordKind::Quoted => {
-                        words.push(format!("\"{}\"", word.shown()))
+                        words.push(format!("\"{}\"", word.shown()));
                     }
                     Ok(Some(word)) => words.push(word.shown()),
                     Err(why) => words.push(format!("! {why} at {:?}", lexer.last())),

@@ -80,7 +80,8 @@ pub fn restore<'r>(
     let mut builder = group::ZoneBuilder::new(origin);
     builder.start_file(&SourceText::new(format!("{origin} as it is served"), ""));
     for (owner, rtype, ttl, rdata) in records {
-        let (name_at, data_at) = (builder.names.len(), builder.data.len());
+        let name_at = builder.names.len();
+        let data_at = builder.data.len();
         builder.names.extend_from_slice(owner);
         builder.data.extend_from_slice(rdata);
         // This cannot fail: the zone was no smaller when it was first read.

@@ -105,8 +105,11 @@ impl Zone {
     /// Removes the records of one type at the apex. Returns the place of the first one, if there were any.
     pub fn take_out(&mut self, rtype: RecordType) -> Option<SourceSpan> {
         let owner = self.find(self.apex.as_wire())?;
-        let (owner, set) = (owner.number, owner.set(rtype)?);
-        let (number, range, place) = (set.number, set.range(), set.place(0));
+        let set = owner.set(rtype)?;
+        let owner = owner.number;
+        let number = set.number;
+        let range = set.range();
+        let place = set.place(0);
         let gone = range.len() as u32;
         self.records.drain(range);
         self.sets.remove(number);
@@ -143,7 +146,9 @@ impl Zone {
     pub fn each_line(&self, mut visit: impl FnMut(&str)) {
         let mut line = String::new();
         for (owner, set) in self.owners().flat_map(|owner| owner.sets().map(move |set| (owner, set))) {
-            let (name, ttl, rtype) = (ShowName(owner.name()), set.ttl(), set.rtype());
+            let name = ShowName(owner.name());
+            let ttl = set.ttl();
+            let rtype = set.rtype();
             for rdata in set.rdatas() {
                 line.clear();
                 let _ = write!(line, "{name} {ttl} {rtype} {}", ShowRdata { rtype, rdata });

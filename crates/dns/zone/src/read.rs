@@ -89,12 +89,13 @@ impl<'i> Reader<'i> {
     pub(super) fn file(&mut self, source: &Arc<SourceText>, origin: Vec<u8>) {
         if let Some(at) = source.longer_line(LINE_OCTETS_MAX) {
             let line = source.line(at);
-            let (what, help) = match line.contains('\0') {
-                true => (
+            let (what, help) = if line.contains('\0') {
+                (
                     "is full of NULs",
                     "the file was not written completely, for example because of a power cut: restore it from a backup",
-                ),
-                false => ("is longer than 1 MiB", "split a long record over several lines in parentheses"),
+                )
+            } else {
+                ("is longer than 1 MiB", "split a long record over several lines in parentheses")
             };
             self.notes.error(
                 &SourceSpan::new(source, at..at),
@@ -205,7 +206,8 @@ impl<'i> Reader<'i> {
         at: u32,
         scope: &Scope,
     ) -> Result<(), EntryError> {
-        let (mut ttl, mut class) = (None, None);
+        let mut ttl = None;
+        let mut class = None;
         let mut word = first;
         let rtype = loop {
             if word.kind == WordKind::Plain {
@@ -435,7 +437,8 @@ fn type_named(word: &[u8]) -> Option<RecordType> {
 }
 
 fn record_type(word: Word<'_>) -> Result<RecordType, EntryError> {
-    match type_named(word.text).filter(|_| word.kind == WordKind::Plain) {
+    let named = if word.kind == WordKind::Plain { type_named(word.text) } else { None };
+    match named {
         Some(rtype) if rtype.is_meta() || rtype.0 == 0 => {
             Err(format!("{rtype} exists in messages only, never in a zone").into())
         }

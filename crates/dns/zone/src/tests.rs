@@ -28,7 +28,9 @@ fn lines(zone: &Zone) -> Vec<String> {
     for owner in zone.owners() {
         for set in owner.sets() {
             for rdata in set.rdatas() {
-                let (name, ttl, rtype) = (ShowName(owner.name()), set.ttl(), set.rtype());
+                let name = ShowName(owner.name());
+                let ttl = set.ttl();
+                let rtype = set.rtype();
                 lines.push(format!("{name} {ttl} {rtype} {}", ShowRdata { rtype, rdata }));
             }
         }

@@ -55,7 +55,8 @@ async fn apply(
         "extra": hook.extra,
     });
     if let Some(need) = op.need {
-        (body["expected_load"], body["shortfall"]) = (need.load.into(), need.shortfall.into());
+        body["expected_load"] = need.load.into();
+        body["shortfall"] = need.shortfall.into();
     }
     let answer = post_json(net, url.clone(), headers.clone(), &body, deadline).await?;
     match answer.status.as_u16() {
@@ -130,6 +131,7 @@ async fn observe(
 }
 
 fn there(op: &CapacityOp, answer: &Answer) -> Outcome {
-    let (place, status) = (place(&answer.url), answer.status.as_u16());
+    let place = place(&answer.url);
+    let status = answer.status.as_u16();
     applied(format!("{} is at {} % of its capacity ({place} answers {status})", op.region, op.percent))
 }

@@ -13,9 +13,10 @@ use super::{Agents, bus, database, remote};
 
 impl Agents {
     pub(super) async fn dispatch(&self, call: &Call, op: &RemoteOp, deadline: Deadline) -> Outcome {
-        match op.also.is_empty() {
-            true => self.dispatch_to_one(call, op, deadline).await,
-            false => Box::pin(self.dispatch_to_all(call, op, deadline)).await,
+        if op.also.is_empty() {
+            self.dispatch_to_one(call, op, deadline).await
+        } else {
+            Box::pin(self.dispatch_to_all(call, op, deadline)).await
         }
     }
 

@@ -8,9 +8,10 @@ use std::path::Path;
 /// Whether a program exists and is executable.
 pub(super) fn can_run(program: &str) -> bool {
     let path = std::env::var("PATH").unwrap_or_default();
-    match program.contains('/') {
-        true => is_program(Path::new(program)),
-        false => path.split(':').any(|directory| is_program(&Path::new(directory).join(program))),
+    if program.contains('/') {
+        is_program(Path::new(program))
+    } else {
+        path.split(':').any(|directory| is_program(&Path::new(directory).join(program)))
     }
 }
 

@@ -28,10 +28,7 @@ async fn apply(net: &Net, call: &Call, op: &HttpOp, deadline: Deadline) -> CallR
         headers.entry(CONTENT_TYPE).or_insert(HeaderValue::from_static(kind));
     }
     let answer = ask(net, Request { method, url, headers, body: op.body.clone() }, deadline).await?;
-    match expected(op, &answer) {
-        true => Ok(done(&answer)),
-        false => Err(unexpected(&answer, call.attempt)),
-    }
+    if expected(op, &answer) { Ok(done(&answer)) } else { Err(unexpected(&answer, call.attempt)) }
 }
 
 async fn observe(net: &Net, call: &Call, op: &HttpOp, deadline: Deadline) -> CallResult<Outcome> {

@@ -90,7 +90,8 @@ impl Agents {
     /// Databases, remote agents and the conditions of waits are reached directly, like checks.
     fn net_for(&self, op: &Op) -> Net {
         let uses_proxy = matches!(op, Op::Capacity(_) | Op::Http(_) | Op::Notify(_) | Op::Update(_));
-        self.net.through(self.proxy.as_ref().filter(|_| uses_proxy))
+        let proxy = if uses_proxy { self.proxy.as_ref() } else { None };
+        self.net.through(proxy)
     }
 
     /// Makes a `database` stage yield while this flag is set, unless it has already changed something.
@@ -157,7 +158,8 @@ impl Agents {
         if let Some(why) = self.refusal(&call.op) {
             return not_applied(why, RetryAdvice::Never);
         }
-        let (net, deadline) = (&self.net_for(&call.op), Clock.deadline(call.timeout));
+        let net = &self.net_for(&call.op);
+        let deadline = Clock.deadline(call.timeout);
         match &call.op {
             Op::Approval(op) => op.outcome(call.approved),
             Op::Capacity(op) => match &op.from {

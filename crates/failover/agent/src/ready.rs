@@ -35,7 +35,8 @@ impl Agents {
     }
 
     async fn ready_unboxed(&self, op: &Op) -> Vec<ReadinessFinding> {
-        let (net, deadline) = (&self.net_for(op), Clock.deadline(time_limit(op)));
+        let net = &self.net_for(op);
+        let deadline = Clock.deadline(time_limit(op));
         if let Some(why) = self.refusal(op) {
             return vec![ReadinessFinding::stops(why)];
         }

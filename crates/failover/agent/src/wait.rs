@@ -86,7 +86,8 @@ async fn poll_while(net: &Net, op: &WaitOp, holds: &Until, end: Deadline) -> Cal
 /// Checks until the condition has held often enough in a row.
 async fn poll_until(net: &Net, op: &WaitOp, until: &Until, deadline: Deadline) -> CallResult<Outcome> {
     let needed = op.consecutive.max(1);
-    let (mut in_a_row, mut last) = (0, String::new());
+    let mut in_a_row = 0;
+    let mut last = String::new();
     loop {
         last = match check_once(net, until, deadline.within(CHECK_TIME_MAX)).await? {
             Ok(description) => {

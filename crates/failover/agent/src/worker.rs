@@ -51,8 +51,8 @@ impl Worker {
         host: Option<DatabaseHost>,
         pooler: Option<Pooler>,
     ) -> io::Result<Arc<Self>> {
-        let (agents, ledger) =
-            (Agents { pooler, ..Agents::new(Net::new()).on_host(host) }, CallLog::open(directory)?);
+        let agents = Agents { pooler, ..Agents::new(Net::new()).on_host(host) };
+        let ledger = CallLog::open(directory)?;
         let leaves_orphans = std::env::var_os("INVOCATION_ID").is_none();
         Ok(Arc::new(Self {
             agents,
@@ -168,7 +168,8 @@ impl Worker {
     /// Waits, within this call's timeout, until an earlier call of the same stage has ended. Otherwise the daemon would
     /// use up its attempts while the earlier call is still running.
     async fn wait_for_earlier(&self, call: &mut Call) {
-        let (key, deadline) = (call.idempotency_key(), Clock.deadline(call.timeout));
+        let key = call.idempotency_key();
+        let deadline = Clock.deadline(call.timeout);
         // Half of the time is reserved for the call itself.
         let patience = deadline.within(call.timeout / 2);
         let earlier = self.under_way.lock().await.get(&key).cloned();

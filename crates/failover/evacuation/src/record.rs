@@ -112,7 +112,8 @@ pub enum StepState {
 impl EvacuationStep {
     /// The order that carries it out.
     pub fn order(&self) -> OrderKind {
-        let (name, even_if) = (self.name.clone(), EvenIf::default());
+        let name = self.name.clone();
+        let even_if = EvenIf::default();
         match self.shares.clone() {
             Some(shares) => OrderKind::Dial { service: name, shares, expires: None, even_if },
             None => OrderKind::Run {
@@ -129,8 +130,9 @@ impl EvacuationStep {
 impl Evacuation {
     /// The drain that ends it, or the release that begins a return.
     pub fn region_order(&self, now: Timestamp) -> Option<OrderKind> {
-        let (region, even_if_empty, even_if_overloaded) =
-            (self.region.clone(), self.even_if_empty, self.even_if_overloaded);
+        let region = self.region.clone();
+        let even_if_empty = self.even_if_empty;
+        let even_if_overloaded = self.even_if_overloaded;
         match self.goal {
             Goal::DrainFor(seconds) => {
                 let expires = now.checked_add(Duration::from_secs(seconds)).unwrap_or(Timestamp::MAX);

@@ -9,7 +9,8 @@ impl EvacuationStep {
     /// Puts the steps with the longest chains of dependants first, which also puts each after its dependencies.
     /// The dependencies must have no cycle.
     pub fn sorted(steps: Vec<Self>) -> Vec<Self> {
-        let (mut heights, mut ahead) = (vec![0_usize; steps.len()], Vec::from_iter(0..steps.len()));
+        let mut heights = vec![0_usize; steps.len()];
+        let mut ahead = Vec::from_iter(0..steps.len());
         while let Some(at) = ahead.pop() {
             for &before in &steps[at].after {
                 if heights[before] <= heights[at] {
@@ -59,13 +60,15 @@ impl Evacuation {
             let known = broken_groups.len();
             for (at, step) in self.steps.iter().enumerate() {
                 let of_group = || {
-                    broken_groups
-                        .get(step.group.as_ref()?)
-                        .filter(|_| states[at] == StepState::Pending)
-                        .cloned()
+                    if states[at] != StepState::Pending {
+                        return None;
+                    }
+                    broken_groups.get(step.group.as_ref()?).cloned()
                 };
                 let culprit = step.after.iter().find_map(|it| self.culprit(&states, *it)).or_else(of_group);
-                if let Some(culprit) = culprit.filter(|_| states[at].is_unstarted()) {
+                if let Some(culprit) = culprit
+                    && states[at].is_unstarted()
+                {
                     states[at] = StepState::Held(culprit);
                 }
                 if let Some((group, culprit)) = step.group.as_ref().zip(self.culprit(&states, at)) {
@@ -109,10 +112,11 @@ impl Evacuation {
         let next = Vec::from_iter(
             ready(StepState::Stranded).chain(due).take((self.parallel as usize).saturating_sub(running)),
         );
-        match next.is_empty() && !states.iter().any(StepState::is_open) {
+        if next.is_empty() && !states.iter().any(StepState::is_open) {
             // Groups wait for each other, although no single steps do.
-            true => ready(StepState::Pending).take(1).collect(),
-            false => next,
+            ready(StepState::Pending).take(1).collect()
+        } else {
+            next
         }
     }
 }

@@ -178,6 +178,10 @@ impl Evacuation {
             ));
         }
         let waiting = states.iter().find(|it| matches!(it, StepState::Waiting(_)))?;
-        waiting.trouble().filter(|_| !states.contains(&StepState::Running) && self.next(states).is_empty())
+        if !states.contains(&StepState::Running) && self.next(states).is_empty() {
+            waiting.trouble()
+        } else {
+            None
+        }
     }
 }

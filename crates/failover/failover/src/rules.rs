@@ -26,7 +26,10 @@ pub fn decide<'a>(case: &Case<'a>) -> MoveDecision<'a> {
 
 /// The health must be one that ends the trigger's turn, or the trigger could not fire for the next outage.
 fn recovery<'a>(case: &Case<'a>, trigger: &Trigger) -> Option<Stay<'a>> {
-    let known = case.agreed.known().filter(|_| case.agreed.is_current())?;
+    let known = case.agreed.known()?;
+    if !case.agreed.is_current() {
+        return None;
+    }
     let has_recovered = trigger.leaves() && known.health.serves() && !trigger.turns.contains(&known.health);
     has_recovered.then_some(Stay::Recovered { region: case.region, since: known.since })
 }
@@ -80,7 +83,8 @@ fn before_start<'a>(case: &Case<'a>, proposal: &Proposal<'a>) -> MoveDecision<'a
     {
         return MoveDecision::Wait(Wait::TargetRecovered(at));
     }
-    match doubt(known, repair.filter(|_| unfit.is_some())) {
+    let needed_repair = if unfit.is_some() { repair } else { None };
+    match doubt(known, needed_repair) {
         Some(doubt) => MoveDecision::Ask(FailoverQuestion::Confirm {
             doubt,
             region,
@@ -110,15 +114,16 @@ fn cooldown<'a>(
     let left = target.cooldown_since?;
     let until = left.saturating_add(trigger.cooldown).unwrap_or(left);
     let health = source.health;
-    Some(match health.is_bad() {
-        true => MoveDecision::Ask(FailoverQuestion::Cooldown {
+    Some(if health.is_bad() {
+        MoveDecision::Ask(FailoverQuestion::Cooldown {
             source: source.name,
             health,
             target: target.name,
             left,
             until,
-        }),
-        false => MoveDecision::Wait(Wait::Cooldown(until)),
+        })
+    } else {
+        MoveDecision::Wait(Wait::Cooldown(until))
     })
 }
 

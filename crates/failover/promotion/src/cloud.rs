@@ -33,7 +33,10 @@ impl RequestTerms {
 /// Ends a plan with the request to the provider, or with its announcement.
 pub(super) fn replace_promotion(case: Case<'_>, plan: &mut AttemptPlan) {
     let promotion = plan.steps.iter().position(|step| *step == Step::Promote);
-    let Some(at) = promotion.filter(|_| case.op().cloud.is_some()) else { return };
+    let Some(at) = promotion else { return };
+    if case.op().cloud.is_none() {
+        return;
+    }
     let ahead = plan.steps.split_off(at).into_iter().filter_map(|step| match step {
         Step::Count { server, against: None } => Some(server),
         _ => None,
@@ -110,7 +113,8 @@ fn admission(
     let mut unfenced = [terms.unfenced, terms.ahead, returned].concat();
     unfenced.sort_unstable();
     unfenced.dedup();
-    let (steps, writer) = (vec![Step::Admit(admission)], Some(id));
+    let steps = vec![Step::Admit(admission)];
+    let writer = Some(id);
     AttemptPlan {
         steps,
         writer,
@@ -137,7 +141,9 @@ pub fn replicas_follow(snapshot: &Snapshot, request: &Request<'_>) -> Result<(),
         |it: &ReportedState| !it.is_primary() && it.stalled.is_none() && by_history(it, writers).is_eq();
     let mut own = (0..snapshot.servers.len()).filter(|id| case.is_own(*id));
     let Some(id) = own.find(|id| !snapshot.state(*id).is_some_and(follows)) else { return Ok(()) };
-    let (old, region, writer) = (case.address(id), case.region(id), case.address(writer));
+    let old = case.address(id);
+    let region = case.region(id);
+    let writer = case.address(writer);
     let steps = format!(
         "{old} does not replicate the writer, and must be replaced. 1. Keep that instance or a snapshot of it, because \
          it may hold the only copy of some commits. 2. Create a read replica of {writer} in {region}. 3. Replace {old} \

@@ -85,10 +85,11 @@ pub(super) fn surplus(server: &ReportedState, other: &ReportedState) -> Surplus 
             Log::Wal { timeline, received, forked_at, .. },
             Log::Wal { timeline: others_timeline, received: others, forked_at: others_fork, .. },
         ) => {
-            let beyond = |fork: &Option<u64>| match fork.filter(|_| timeline.abs_diff(*others_timeline) == 1)
-            {
-                Some(fork) => Surplus::of(received.saturating_sub(fork)),
-                None => Surplus::Unknown,
+            let beyond = |fork: &Option<u64>| match *fork {
+                Some(fork) if timeline.abs_diff(*others_timeline) == 1 => {
+                    Surplus::of(received.saturating_sub(fork))
+                }
+                _ => Surplus::Unknown,
             };
             match timeline.cmp(others_timeline) {
                 // A primary that is behind the fork was restored.

@@ -16,7 +16,8 @@ pub(super) fn stream(case: Case<'_>, id: ServerId, stream: &Stream) -> String {
         Some(silent) => format!("{} ago", show_span(whole_seconds(silent))),
         None => "at a time that only a member of pg_monitor can see".to_owned(),
     };
-    let (setting, timeout) = (stream.setting, show_span(stream.timeout));
+    let setting = stream.setting;
+    let timeout = show_span(stream.timeout);
     match stream.closes_in() {
         _ if stream.is_alive() => format!("{connected} and receives messages, the last one {last}."),
         Some(left) => format!(

@@ -39,11 +39,18 @@ impl<'a> Case<'a> {
         let able = self.others(writer.0).filter(|standby| self.cannot_follow(*standby, writer).is_none());
         let named = able.filter_map(|standby @ (id, state)| {
             // No trigger rejoins the servers in the writer's own region.
-            let rejoins =
-                state.profile.rejoins_as.as_deref().filter(|_| self.region(id) != self.region(writer.0));
+            let rejoins = if self.region(id) == self.region(writer.0) {
+                None
+            } else {
+                state.profile.rejoins_as.as_deref()
+            };
             let is_connected = self.snapshot.upstream(state).is_some_and(|(source, _)| source == writer.0);
-            let name = rejoins.or(state.profile.reconnects_as.as_deref().filter(|_| !has_source));
-            Some((standby, name.filter(|_| !is_connected)?))
+            let reconnects = if has_source { None } else { state.profile.reconnects_as.as_deref() };
+            let name = rejoins.or(reconnects);
+            if is_connected {
+                return None;
+            }
+            Some((standby, name?))
         });
         named.collect()
     }
@@ -70,15 +77,16 @@ impl<'a> Case<'a> {
             return with(awaited());
         }
         let obstacle = hang(&name, waits, &followers);
-        match waits.can_change {
-            true if self.op().may_commit_alone => with(lowered),
-            true if !is_planned => {
-                let obstacle = Some(Defect { concern: Concern::Note, ..obstacle });
-                Forecast { commits: lowered, obstacle, hazard: Some(Hazard::LowersDurability) }
-            }
+        if waits.can_change && self.op().may_commit_alone {
+            with(lowered)
+        } else if waits.can_change && !is_planned {
+            let obstacle = Some(Defect { concern: Concern::Note, ..obstacle });
+            Forecast { commits: lowered, obstacle, hazard: Some(Hazard::LowersDurability) }
+        } else if !waits.can_change && own.role == WriteRole::Writer {
             // The test commit reports the same, and an approval would change nothing.
-            false if own.role == WriteRole::Writer => Forecast::default(),
-            _ => Forecast { obstacle: Some(obstacle), ..Forecast::default() },
+            Forecast::default()
+        } else {
+            Forecast { obstacle: Some(obstacle), ..Forecast::default() }
         }
     }
 }

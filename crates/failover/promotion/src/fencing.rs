@@ -45,7 +45,7 @@ pub(super) fn assess(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
             // Fencing the current writer begins a planned move.
             let concerns = [Concern::Access, Concern::Fence, Concern::Handover];
             none_of(case.defects(target, &concerns[..if was_writer { 3 } else { 2 }]))?;
-            if let Some((other, rival)) = rival.filter(|_| is_stage) {
+            if is_stage && let Some((other, rival)) = rival {
                 hazards.push(Hazard::Ahead { server: case.address(id), by: None });
                 reasons.push(describe::more(case, target, surplus(state, rival), &case.name(other)));
             }
@@ -62,7 +62,8 @@ pub(super) fn assess(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
         rejoin(case, target, successor.or(rival), &mut plan);
     }
     if case.needs_approval(&hazards) {
-        let (reasons, region) = (reasons.join(". "), &case.op().region);
+        let reasons = reasons.join(". ");
+        let region = &case.op().region;
         let is_certain = !case.snapshot.reachable().any(|(_, state)| state.has_unfinished_fence());
         let accept = if is_certain { "accept" } else { "may accept" };
         let question = format!(
@@ -148,8 +149,10 @@ pub(super) fn rejoin(
     }
     match cut(case, state, writer) {
         Some(cut) => plan.steps.push(Step::Count { server: id, against: Some(cut) }),
-        None => plan.remarks.extend(writer.filter(|_| state.is_primary()).map(|(writer, _)| {
-            let (name, writer) = (case.name(id), case.name(writer));
+        None if !state.is_primary() => {}
+None => plan.remarks.extend(writer.map(|(writer, _)| {
+            let name = case.name(id);
+            let writer = case.name(writer);
             format!("{name} may have commits that {writer} lacks, which cannot be counted here: check before you change its data")
         })),
     }

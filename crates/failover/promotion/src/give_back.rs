@@ -73,10 +73,11 @@ pub fn may_resume(snapshot: &Snapshot, request: &Request<'_>, retired: ServerId)
         return Err(format!("{} was promoted", case.name(id)));
     }
     let fence = case.candidate().ok().and_then(|(_, state)| state.record.as_ref());
-    match fence
+    if fence
         .is_some_and(|fence| fence.is_fence() && case.wrote(fence) && fence.region == case.region(retired))
     {
-        true => Ok(()),
-        false => Err("another execution has acted since the fence".to_owned()),
+        Ok(())
+    } else {
+        Err("another execution has acted since the fence".to_owned())
     }
 }

@@ -127,7 +127,7 @@ impl WriterHistory {
         let newer = newest.filter(|(token, ..)| {
             self.promotion.as_ref().is_none_or(|known| known.token.is_some_and(|known| known < *token))
         });
-        let current = self.promotion.as_ref().filter(|_| !self.superseded);
+        let current = if self.superseded { None } else { self.promotion.as_ref() };
         match (current, newer) {
             (Some(known), _) if newer.is_none_or(|(_, region, _)| *region == known.region) => {
                 let by = format!("{}/{}", known.execution, known.stage);
@@ -137,7 +137,10 @@ impl WriterHistory {
             _ => {
                 let writers = servers.iter().filter(|server| server.role == Some(WriteRole::Writer));
                 let mut regions: BTreeSet<_> = writers.map(|server| server.region.clone()).collect();
-                let only = regions.pop_first().filter(|_| self.superseded && regions.is_empty())?;
+                let only = regions.pop_first()?;
+                if !self.superseded || !regions.is_empty() {
+                    return None;
+                }
                 Some((only, "an operator's move".to_owned(), Lift::None))
             }
         }
@@ -219,7 +222,8 @@ mod tests {
     #[test]
     fn only_a_newer_record_in_a_server_overrules_the_daemon() {
         let plan = |history: WriterHistory, epoch| {
-            let (token, writer) = (Token { epoch, index: 5 }, Some("c".to_owned()));
+            let token = Token { epoch, index: 5 };
+            let writer = Some("c".to_owned());
             let fence =
                 Fence { token, by: "move-4-abcd/promote".to_owned(), writer, since: Timestamp::UNIX_EPOCH };
             let memory =

@@ -46,7 +46,8 @@ impl KnownLoss {
     /// A description for operators; `new` is the name of the new writer.
     pub fn describe(&self, unit: LagUnit, new: &str, now: Timestamp) -> String {
         let LogGap { bytes, behind } = self.lack;
-        let (behind, age) = (show_span(whole_seconds(behind)), show_span(self.age(now)));
+        let behind = show_span(whole_seconds(behind));
+        let age = show_span(self.age(now));
         let (lost, position) = match unit {
             LagUnit::Bytes => {
                 let size = if bytes < 10_240 { String::new() } else { format!(" ({})", Lag::Bytes(bytes)) };

@@ -86,7 +86,8 @@ pub(super) fn estimate(case: Case<'_>, candidate: &ReportedState, timeline: u32,
     }
 
     // If several servers are unreachable, the sender of a stream may be a standby.
-    let from_writer = heard.iter().map(|mark| mark.at).filter(|_| case.snapshot.absent().count() == 1);
+    let from_writer =
+        if case.snapshot.absent().count() == 1 { heard.iter().map(|mark| mark.at).max() } else { None };
     let newest = standbys.filter_map(|state| state.last_commit).map(before).chain(from_writer).max();
     let by_stream =
         newest.map(|at| Duration::try_from(case.request.began.duration_since(at)).unwrap_or_default());
@@ -96,9 +97,10 @@ pub(super) fn estimate(case: Case<'_>, candidate: &ReportedState, timeline: u32,
         .chain(by_stream)
         .min()
         .unwrap_or(Duration::MAX);
-    let doubt = match log.was_rewound() {
-        true => Some(Doubt::Rewound),
-        false => (unobserved > case.op().maximum_lag.time).then_some(Doubt::Unobserved(unobserved)),
+    let doubt = if log.was_rewound() {
+        Some(Doubt::Rewound)
+    } else {
+        (unobserved > case.op().maximum_lag.time).then_some(Doubt::Unobserved(unobserved))
     };
     Estimate { at_least: Some(KnownLoss::since(&log, position, is_offset)), doubt }
 }

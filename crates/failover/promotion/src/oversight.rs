@@ -118,7 +118,7 @@ pub fn assess(snapshot: &KnownRoles) -> Assessment {
         return Assessment::default();
     }
 
-    let successor = snapshot.successor.as_ref().filter(|_| !snapshot.spanning_patroni);
+    let successor = if snapshot.spanning_patroni { None } else { snapshot.successor.as_ref() };
     let promoted = successor.map_or(&[][..], |successor| &successor.servers);
     // A provider's fence leaves a standby. If that is a primary again, the fence was reverted.
     if snapshot.has_provider && !snapshot.changing_roles && promoted.iter().any(|at| writers.contains(at)) {
@@ -128,9 +128,9 @@ pub fn assess(snapshot: &KnownRoles) -> Assessment {
     }
     let replaced = unfenced.iter().copied().filter(|at| successor.is_some() && !promoted.contains(at));
     let replaced: Vec<usize> = replaced.collect();
-    let only_replaced = replaced.first().copied().filter(|_| unfenced.len() == 1);
+    let only_replaced = if unfenced.len() == 1 { replaced.first().copied() } else { None };
     // A successor that has become a standby has handed the role over.
-    let usurper = only_replaced.filter(|_| promoted.iter().any(|at| role(at) != NodeRole::Standby));
+    let usurper = if promoted.iter().any(|at| role(at) != NodeRole::Standby) { only_replaced } else { None };
 
     let mut problems = Vec::new();
     if writers.is_empty() && !(snapshot.hidden_writer && unfenced.is_empty()) {

@@ -35,7 +35,8 @@ impl NextRecord {
             _ => offset,
         };
         let rest = usize::try_from(offset).ok().and_then(|offset| file.get(offset..)).unwrap_or_default();
-        let previous = rest.get(8..).and_then(<[u8]>::first_chunk).filter(|_| PAGE - offset % PAGE >= 16);
+        let previous =
+            if PAGE - offset % PAGE >= 16 { rest.get(8..).and_then(<[u8]>::first_chunk) } else { None };
         Self {
             length: rest.first_chunk().map_or(0, |bytes| u32::from_ne_bytes(*bytes).into()),
             previous: previous.map(|bytes| u64::from_ne_bytes(*bytes)),
@@ -75,7 +76,8 @@ pub fn log_is_intact(
         return Ok(());
     }
     let case = Case { snapshot, request };
-    let (name, writer) = (case.name(id), case.name(writer));
+    let name = case.name(id);
+    let writer = case.name(writer);
     let why = format!(
         "{name} receives a log that does not continue its own, as after a restore of {writer}. It may have commits that \
          {writer} lacks, and a restart would destroy them: dump what you need while {name} runs, then rebuild it by hand"

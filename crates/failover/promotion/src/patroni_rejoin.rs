@@ -264,7 +264,7 @@ pub fn for_leader(
         _ => return LeaderStep::Wait(Awaited::Answer(leader)),
     };
     // If an operator has promoted the region meanwhile, the phase says nothing about its data.
-    let phase = situation.patroni.phase.filter(|_| situation.patroni.is_standby_cluster);
+    let phase = if situation.patroni.is_standby_cluster { situation.patroni.phase } else { None };
     match (phase, plan) {
         // Neither its data nor its source is wrong, so another round would change nothing.
         (Some(Phase::Attached), None) if situation.patroni.names_writer => {

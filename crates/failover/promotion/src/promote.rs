@@ -182,7 +182,8 @@ fn one_cluster(case: Case<'_>, (id, candidate): Reachable<'_>) -> Result<(), Att
 fn no_gap(case: Case<'_>, (id, candidate): Reachable<'_>) -> Result<(), AttemptVerdict> {
     let has_more = |(_, other): &Reachable<'_>| !candidate.is_primary() && candidate.lacks_own(other);
     let Some((other, _)) = case.others(id).find(has_more) else { return Ok(()) };
-    let (new, other) = (case.name(id), case.name(other));
+    let new = case.name(id);
+    let other = case.name(other);
     let why = format!(
         "{other} has transactions that {new} once committed and has lost, and replication skips them because they \
          carry its server_id: rebuild {new} as a copy of the writer"
@@ -196,7 +197,7 @@ impl<'a> Lineup<'a> {
         let peers = case
             .others(id)
             .filter(|(_, state)| state.is_primary() && relation(case, state, own) == Relation::Peer);
-        let source = newest(peers).filter(|_| !own.is_primary());
+        let source = if own.is_primary() { None } else { newest(peers) };
         let mut lineup = Self { case, candidate, source, ahead: Vec::new(), transfer: Transfer::NotNeeded };
         if let Some((writer, _)) = source.filter(|(writer, _)| case.is_own(*writer)) {
             let why = format!(
@@ -207,9 +208,10 @@ impl<'a> Lineup<'a> {
             return Err(AttemptVerdict::refuse(why, RetryAdvice::Never));
         }
         for server in case.others(id) {
-            let surplus = match source.is_some_and(|(source, _)| source == server.0) {
-                true => lineup.weigh_source(server)?,
-                false => lineup.weigh(server)?,
+            let surplus = if source.is_some_and(|(source, _)| source == server.0) {
+                lineup.weigh_source(server)?
+            } else {
+                lineup.weigh(server)?
             };
             lineup.ahead.extend(surplus.map(|surplus| (server, surplus)));
         }
@@ -219,10 +221,13 @@ impl<'a> Lineup<'a> {
 
     /// What the candidate cannot get from its source by replication; `None` if there is nothing.
     fn weigh_source(&self, (id, source): Reachable<'_>) -> Result<Option<Surplus>, AttemptVerdict> {
-        let (case, own) = (self.case, self.candidate.1);
-        let (errant, lacks) = (surplus(own, source), surplus(source, own));
+        let case = self.case;
+        let own = self.candidate.1;
+        let errant = surplus(own, source);
+        let lacks = surplus(source, own);
         if errant != Surplus::None && source.role == WriteRole::Writer {
-            let (new, old) = (case.name(self.candidate.0), case.name(id));
+            let new = case.name(self.candidate.0);
+            let old = case.name(id);
             let errant = match errant {
                 Surplus::Known(errant) => amount(errant, case.op().unit()),
                 Surplus::None | Surplus::Unknown => "commits".to_owned(),
@@ -241,16 +246,18 @@ impl<'a> Lineup<'a> {
 
     /// The commits that are lost with any server other than the source; `None` if there are none.
     fn weigh(&self, (id, server): Reachable<'_>) -> Result<Option<Surplus>, AttemptVerdict> {
-        let (case, own) = (self.case, self.candidate.1);
+        let case = self.case;
+        let own = self.candidate.1;
         // The primary that holds the candidate's history, and whether applications are meant to write there.
         let head = if own.is_primary() { Some(own) } else { self.source.map(|(_, source)| source) };
         let head_writes =
             head.is_some_and(|head| head.role == WriteRole::Writer || case.has_fenced_writer(head));
         let writes = server.role == WriteRole::Writer;
         let has_diverged = case.op().have_diverged(id, self.candidate.0);
-        let beyond = match has_diverged || self.may_have_overwritten_log((id, server)) {
-            true => Surplus::Unknown,
-            false => head.map_or(Surplus::Unknown, |head| surplus(server, head)).min(surplus(server, own)),
+        let beyond = if has_diverged || self.may_have_overwritten_log((id, server)) {
+            Surplus::Unknown
+        } else {
+            head.map_or(Surplus::Unknown, |head| surplus(server, head)).min(surplus(server, own))
         };
         // A primary that is behind its standby was restored, and has overwritten an unknown part.
         let is_overwritten = matches!((beyond, &own.log), (Surplus::Known(_), Log::Wal { .. }))
@@ -262,7 +269,8 @@ impl<'a> Lineup<'a> {
         let diverged =
             if is_incomparable && matches!(own.log, Log::Wal { .. }) { Surplus::Unknown } else { beyond };
         let refuse = |why: String, retry| Err(AttemptVerdict::refuse(why, retry));
-        let (new, name) = (case.name(self.candidate.0), case.name(id));
+        let new = case.name(self.candidate.0);
+        let name = case.name(id);
         let apart = || {
             let why = format!(
                 "{name} takes writes (timeline {}), and {new} does not follow it (timeline {}), so they would be \
@@ -331,7 +339,8 @@ impl<'a> Lineup<'a> {
 
     /// The current writer, if it answers and is another server than the candidate.
     fn writer(&self) -> Option<Reachable<'a>> {
-        let (case, (id, own)) = (self.case, self.candidate);
+        let case = self.case;
+        let (id, own) = self.candidate;
         let fenced_for_it = |old: &Reachable<'_>| case.is_last_fenced(*old) && has_all_of(own, old.1);
         match self.source {
             Some(source) => {
@@ -340,12 +349,19 @@ impl<'a> Lineup<'a> {
                 Some(source).filter(|source| is_only_origin && case.is_current_writer(*source))
             }
             None if !case.all_answer() && case.is_usurper(self.candidate) => None,
-            None => case.others(id).find(fenced_for_it).filter(|_| own.is_primary()),
+            None => {
+                if own.is_primary() {
+                    case.others(id).find(fenced_for_it)
+                } else {
+                    None
+                }
+            }
         }
     }
 
     fn unseen(&self) -> Result<UnreachableRisks<'a>, AttemptVerdict> {
-        let (case, own) = (self.case, self.candidate.1);
+        let case = self.case;
+        let own = self.candidate.1;
         let source = self.source.map(|(_, source)| source);
         if self.is_completed()
             || self.writer().is_some()
@@ -413,9 +429,11 @@ impl<'a> Lineup<'a> {
         // While the writer works, a move that cannot succeed is not worth the outage.
         if let Some(writer) = self.planned() {
             // A failover must not wait for the subscribers, so it only reports them.
-            let slots = case
-                .missing_slots(writer, self.candidate)
-                .filter(|_| case.op().writer_health == Some(WriterHealth::Serves));
+            let slots = if case.op().writer_health == Some(WriterHealth::Serves) {
+                case.missing_slots(writer, self.candidate)
+            } else {
+                None
+            };
             refusals.extend(slots.map(|defect| case.refusal(self.candidate.0, &defect)));
             refusals.extend(self.fitness().1.iter().map(|defect| case.refusal(self.candidate.0, defect)));
             refusals.extend(
@@ -435,8 +453,8 @@ impl<'a> Lineup<'a> {
                 .any(|step| matches!(step, Step::Fence { server, .. } if *server == id))
         };
         for (id, state) in self.primaries().filter(|(id, _)| was_fenced(*id)) {
-            let (name, is_source) =
-                (self.case.name(id), self.handover().is_some_and(|(source, _)| source == id));
+            let name = self.case.name(id);
+            let is_source = self.handover().is_some_and(|(source, _)| source == id);
             let why = match state.late_commits {
                 _ if state.role == WriteRole::Writer => {
                     format!("{name}: somebody has let applications in again")
@@ -478,7 +496,8 @@ impl<'a> Lineup<'a> {
         unseen: &UnreachableRisks<'_>,
         commits: Commits,
     ) -> Result<AttemptVerdict, AttemptVerdict> {
-        let (case, (id, own)) = (self.case, self.candidate);
+        let case = self.case;
+        let (id, own) = self.candidate;
         let preparation = self.preparation(unseen);
         let mut plan = AttemptPlan {
             writer: Some(id),
@@ -577,12 +596,13 @@ impl<'a> Lineup<'a> {
         // A shutdown needs a checkpoint, and PostgreSQL crashes if it cannot write one.
         let has_disk = self.case.op().writer_health != Some(WriterHealth::CannotCommit);
         let writer = self.planned().filter(|(_, state)| state.profile.can_retire && has_disk);
-        writer.filter(|_| self.ahead.is_empty() && self.case.all_answer()).map(|(id, _)| id)
+        if self.ahead.is_empty() && self.case.all_answer() { writer.map(|(id, _)| id) } else { None }
     }
 
     /// The steps before the last check. None if the candidate is the only possible writer already.
     fn preparation(&self, unseen: &UnreachableRisks<'_>) -> Vec<Step> {
-        let (case, (id, own)) = (self.case, self.candidate);
+        let case = self.case;
+        let (id, own) = self.candidate;
         let pending = self.pending().map(|(source, _)| source);
         let mut steps = Vec::new();
         if own.role != WriteRole::Writer {

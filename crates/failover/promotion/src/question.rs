@@ -31,7 +31,9 @@ pub(super) fn promotion(
     }));
     text.extend(unseen.connected.iter().map(|(id, connected)| stream(case, *id, connected)));
     if let Some(fence) = candidate.record.as_ref().filter(|record| record.is_fence()) {
-        let (region, since, key) = (&fence.region, fence.since, &fence.key);
+        let region = &fence.region;
+        let since = fence.since;
+        let key = &fence.key;
         text.push(format!("The last record on {new} says that {region} was fenced at {since}, by {key}."));
     }
     text.extend(unseen.estimate.iter().flat_map(|estimate| loss(case, &new, estimate)));
@@ -62,7 +64,8 @@ pub(super) fn promotion(
 /// What a move to a standby with more commits would do instead. It is recommended only if it is possible, and loses
 /// nothing that another reachable server has.
 fn alternative(case: Case<'_>, id: ServerId, prospect: Prospect) -> String {
-    let (name, region) = (case.name(id), case.region(id));
+    let name = case.name(id);
+    let region = case.region(id);
     let command = format!("cancel this execution and run the workflow with `--to {region}`");
     match prospect {
         Prospect::Complete => format!("To keep the commits of {name}, {command}."),
@@ -87,16 +90,15 @@ fn suspects(case: Case<'_>, new: &str, unseen: &UnreachableRisks<'_>) -> Vec<Str
         })
         .collect();
     let Some((first, _)) = absent().next() else { return text };
-    text.push(match unseen.guarded && !absent().any(|(id, _)| case.is_own(id)) {
-        true => format!("Its guard stops it before {new} is promoted."),
-        false if absent().all(|(_, absence)| absence.stuck.is_some()) => {
-            "Stop that server first if you can, because some commits may still succeed there, and they are lost.".to_owned()
-        }
-        false => {
-            "If it is alive, applications that reach it can write there until it is fenced, and what they \
+    text.push(if unseen.guarded && !absent().any(|(id, _)| case.is_own(id)) {
+        format!("Its guard stops it before {new} is promoted.")
+    } else if absent().all(|(_, absence)| absence.stuck.is_some()) {
+        "Stop that server first if you can, because some commits may still succeed there, and they are lost."
+            .to_owned()
+    } else {
+        "If it is alive, applications that reach it can write there until it is fenced, and what they \
                   write is lost."
-                .to_owned()
-        }
+            .to_owned()
     });
     if absent().any(|(id, _)| case.region(id) != case.region(first)) {
         text.push(
@@ -107,7 +109,8 @@ fn suspects(case: Case<'_>, new: &str, unseen: &UnreachableRisks<'_>) -> Vec<Str
 }
 
 fn loss(case: Case<'_>, new: &str, estimate: &Estimate) -> Vec<String> {
-    let (op, mut text) = (case.op(), Vec::new());
+    let op = case.op();
+    let mut text = Vec::new();
     let time = show_span(op.maximum_lag.time);
     if let Some(doubt) = estimate.doubt {
         let why = match doubt {

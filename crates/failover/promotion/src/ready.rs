@@ -21,7 +21,8 @@ const DELAY_MAX: Duration = Duration::from_secs(10);
 impl Stream {
     /// The defect if the timeout of standby `name` would hold up a failover, and the advised value.
     pub fn slow_timeout(&self, name: &str) -> Option<(Defect, Duration)> {
-        let (setting, timeout) = (self.setting, show_span(self.timeout));
+        let setting = self.setting;
+        let timeout = show_span(self.timeout);
         let defect = if self.timeout.is_zero() {
             let what = format!(
                 "{name} never gives up on a silent writer, so an operator is asked each time: {setting} is 0 there"
@@ -98,7 +99,7 @@ pub fn readiness(snapshot: &Snapshot, earlier: &Snapshot, op: &DatabaseOp) -> Ve
             to.clone(),
         );
         let lag = writer.and_then(|(writer, _)| lag(case, server, &earlier.state(writer)?.log));
-        let stalled = state.stalled.as_ref().filter(|_| !stops);
+        let stalled = if stops { None } else { state.stalled.as_ref() };
         let stalled = stalled.map(|why| format!("{} does not replicate: {why}", case.name(id)));
         for what in lag.into_iter().chain(stalled) {
             found.add(ReadinessFinding { stops, to: to.clone(), ..ReadinessFinding::advice(what) });
@@ -166,7 +167,8 @@ fn lag(case: Case<'_>, (id, standby): Reachable<'_>, writer: &Log) -> Option<Str
 
 /// The finding if a standby would have no synchronous standby of its own after the loss of a region.
 fn without_region(case: Case<'_>, own @ (id, state): Reachable<'_>, lost: &str) -> Option<ReadinessFinding> {
-    let (waits, op) = (state.profile.synchronous.as_ref()?, case.op());
+    let waits = state.profile.synchronous.as_ref()?;
+    let op = case.op();
     let left = case.followers(own, false).into_iter().filter(|((other, _), _)| case.region(*other) != lost);
     if waits.is_met_with(&left.map(|(_, name)| name).collect::<Vec<_>>()) {
         return None;
@@ -188,7 +190,8 @@ fn without_region(case: Case<'_>, own @ (id, state): Reachable<'_>, lost: &str) 
 
 /// The standbys that a move leaves at the old writer.
 fn left_standbys(case: Case<'_>, writer: Option<Reachable<'_>>) -> Option<String> {
-    let (op, (writer, _)) = (case.op(), writer?);
+    let op = case.op();
+    let (writer, _) = writer?;
     let is_repointed = op.spanning_patroni().is_some()
         || op.provider.is_some()
         || op.redis
@@ -221,7 +224,10 @@ struct Findings(Vec<ReadinessFinding>);
 impl Findings {
     fn add(&mut self, finding: ReadinessFinding) {
         match self.0.iter_mut().find(|known| known.what == finding.what) {
-            Some(known) if known.to != finding.to && finding.stops => (known.stops, known.to) = (true, None),
+            Some(known) if known.to != finding.to && finding.stops => {
+                known.stops = true;
+                known.to = None;
+            }
             Some(_) => {}
             None => self.0.push(finding),
         }
@@ -249,11 +255,8 @@ impl Findings {
         for defect in case.defects_as_writer(own) {
             if matches!(defect.concern, Concern::Unfit | Concern::Note) {
                 let is_unfit = defect.concern == Concern::Unfit;
-                self.refusals(
-                    vec![case.refusal(id, &defect)],
-                    stops && is_unfit,
-                    to.clone().filter(|_| is_unfit),
-                );
+                let unfit_target = if is_unfit { to.clone() } else { None };
+                self.refusals(vec![case.refusal(id, &defect)], stops && is_unfit, unfit_target);
             }
         }
         if !stops {

@@ -35,10 +35,12 @@ pub fn takeovers(snapshot: &Snapshot, op: &DatabaseOp, guards: &BTreeMap<String,
         (AssumedLoss { region: op.nodes[id].region.clone(), writer_of: Some(op.cluster.clone()) }, vec![id])
     });
     // A Patroni cluster over all regions replaces its leader itself, and the stage then only makes a switchover.
-    let losses = of_regions.chain(of_host).filter(|_| op.spanning_patroni().is_none());
-
+    let losses =
+        if op.spanning_patroni().is_none() { of_regions.chain(of_host).collect() } else { Vec::new() };
     let mut each = Vec::new();
-    for (lost, servers) in losses.map(|(lost, servers)| (Some(lost), servers)).chain([(None, Vec::new())]) {
+    for (lost, servers) in
+        losses.into_iter().map(|(lost, servers)| (Some(lost), servers)).chain([(None, Vec::new())])
+    {
         let mut after =
             without(snapshot, op, &servers, lost.as_ref().is_some_and(|it| it.writer_of.is_none()));
         for (server, node) in after.servers.iter_mut().zip(&op.nodes) {
@@ -47,12 +49,10 @@ pub fn takeovers(snapshot: &Snapshot, op: &DatabaseOp, guards: &BTreeMap<String,
             }
         }
         for to in regions.iter().filter(|to| lost.as_ref().is_none_or(|lost| lost.region != ***to)) {
-            let (result, why) = match guards_in(to).would_stop_writer {
-                true => (
-                    Survival::Fails,
-                    format!("the guard in {to} has no lease, and would stop the new writer"),
-                ),
-                false => judge(snapshot, &after, op, to),
+            let (result, why) = if guards_in(to).would_stop_writer {
+                (Survival::Fails, format!("the guard in {to} has no lease, and would stop the new writer"))
+            } else {
+                judge(snapshot, &after, op, to)
             };
             each.push(Takeover { lost: lost.clone(), to: (*to).clone(), result, why });
         }
@@ -71,7 +71,10 @@ fn without(before: &Snapshot, op: &DatabaseOp, lost: &[ServerId], with_provider:
     const LOST: &str = "it is assumed to be lost";
     let mut after = before.clone();
     // The checks would continue, so the age of this test is no gap in the observation of the writer.
-    after.at = op.writer_log.as_ref().filter(|_| !lost.is_empty()).map_or(before.at, |log| log.last().at);
+    after.at = match &op.writer_log {
+        Some(log) if !lost.is_empty() => log.last().at,
+        _ => before.at,
+    };
     let primary = newest_primary(before).map(|(id, _)| id);
     for (id, server) in after.servers.iter_mut().enumerate() {
         match server {

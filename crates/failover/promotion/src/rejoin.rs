@@ -103,17 +103,19 @@ pub enum Next {
 /// The server accepts writes, or no other server is the undisputed writer.
 pub fn source(snapshot: &Snapshot, request: &Request<'_>, id: ServerId) -> Result<ServerId, AttemptVerdict> {
     let case = Case { snapshot, request };
-    let (name, own) = (case.name(id), snapshot.state(id));
+    let name = case.name(id);
+    let own = snapshot.state(id);
     let refuse = |why: String| Err(AttemptVerdict::refuse(why, RetryAdvice::Backoff));
     let writers: Vec<Reachable<'_>> =
         case.others(id).filter(|(_, state)| state.role == WriteRole::Writer).collect();
     if own.is_some_and(|own| own.role == WriteRole::Writer) {
-        return match writers.is_empty() {
-            true => Err(AttemptVerdict::refuse(
+        return if writers.is_empty() {
+            Err(AttemptVerdict::refuse(
                 format!("{name} is the writer: move the writer first"),
                 RetryAdvice::Never,
-            )),
-            false => refuse(format!("{name} accepts writes: fence it first, with a `role: reader` stage")),
+            ))
+        } else {
+            refuse(format!("{name} accepts writes: fence it first, with a `role: reader` stage"))
         };
     }
     let [(writer, state)] = writers[..] else {
@@ -235,7 +237,8 @@ fn after_rewind(
     };
     let hazards = vec![Hazard::Discards { server: case.address(id), commits: None }];
     if !own.is_primary() && !comparison.is_detached && case.needs_approval(&hazards) {
-        let (name, writer) = (case.name(id), case.name(writer));
+        let name = case.name(id);
+        let writer = case.name(writer);
         let question = format!(
             "{name} may have commits that {writer} lacks, because the writer's log went backwards. Its data directory is \
              saved, but may not show them after a restart, so dump what you need while {name} runs. Rebuild {name}?"
@@ -257,7 +260,8 @@ fn approved(
     let hazards =
         vec![Hazard::Discards { server: case.address(id), commits: lost.exact.then_some(lost.transactions) }];
     if !lost.is_nothing() && policy == LostCommits::Ask && case.needs_approval(&hazards) {
-        let (name, writer) = (case.name(id), case.name(writer));
+        let name = case.name(id);
+        let writer = case.name(writer);
         let question = format!(
             "{name} has {} that {writer} lacks. To follow {writer}, it must give them up. Its data directory is saved \
              first, so that you can still read them. Make {name} a standby?",

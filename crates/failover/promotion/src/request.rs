@@ -49,9 +49,10 @@ impl<'a> Case<'a> {
 
     /// What operators call a server.
     pub fn name(self, id: ServerId) -> String {
-        match self.op().patroni.as_ref().is_some_and(|patroni| !patroni.spans_regions) {
-            true => self.region(id).to_owned(),
-            false => self.op().name_of(&self.op().nodes[id]),
+        if self.op().patroni.as_ref().is_some_and(|patroni| !patroni.spans_regions) {
+            self.region(id).to_owned()
+        } else {
+            self.op().name_of(&self.op().nodes[id])
         }
     }
 
@@ -106,9 +107,10 @@ impl<'a> Case<'a> {
     /// The verdict if a server that the call is about does not answer.
     pub fn unreachable(self, id: ServerId, absence: &Absence) -> AttemptVerdict {
         let why = format!("{}: {}", self.name(id), absence.why);
-        match absence.denied || absence.garbled {
-            true => AttemptVerdict::refuse(why, RetryAdvice::Backoff),
-            false => AttemptVerdict::Unreachable(why),
+        if absence.denied || absence.garbled {
+            AttemptVerdict::refuse(why, RetryAdvice::Backoff)
+        } else {
+            AttemptVerdict::Unreachable(why)
         }
     }
 
@@ -137,7 +139,8 @@ impl<'a> Case<'a> {
     /// A defect of a server, with the server on which to fix it.
     pub fn refusal(self, id: ServerId, defect: &Defect) -> ChangeRefusal {
         let op = self.op();
-        let writer = crate::compare_histories::newest_primary(self.snapshot).filter(|_| defect.fix_on_writer);
+        let writer =
+            if defect.fix_on_writer { crate::compare_histories::newest_primary(self.snapshot) } else { None };
         let at = &op.nodes[writer.map_or(id, |(writer, _)| writer)];
         let statement = |sql: &String| Statement {
             region: at.region.clone(),
@@ -204,11 +207,12 @@ impl Case<'_> {
         let is_recorded = state.record.as_ref().is_some_and(|record| {
             !record.is_fence() && record.region == self.region(id) && record.timeline == state.timeline()
         });
-        let knows_another = self.op().writer_log.as_ref().is_some_and(|log| match is_recorded {
-            // The server that this promotion replaced is no reason for doubt, but a server that has accepted writes
-            // since then is.
-            true => log.has_rival() && log.was_rewound(),
-            false => {
+        let knows_another = self.op().writer_log.as_ref().is_some_and(|log| {
+            if is_recorded {
+                // The server that this promotion replaced is no reason for doubt, but a server that has accepted writes
+                // since then is.
+                log.has_rival() && log.was_rewound()
+            } else {
                 {
                     // An operation reorders servers only within their region.
                     let node = log.server().and_then(|server| self.op().nodes.get(server));

@@ -73,7 +73,8 @@ pub fn assess(
     (known, policy): (Known<'_>, LostCommits),
     (done, goal): (&[Step], &mut Option<u64>),
 ) -> Result<(ServerId, Turn<Step>), AttemptVerdict> {
-    let (case, (writer, next)) = (Case { snapshot, request }, next(snapshot, request, known, policy)?);
+    let case = Case { snapshot, request };
+    let (writer, next) = next(snapshot, request, known, policy)?;
     let offset = |id| snapshot.state(id).map_or(0, |state| state.log.position());
     let turn = match next {
         Next::Change(id, change) if known.locked.contains(&id) => Turn::step(Step::Change(id, change)),
@@ -106,7 +107,8 @@ fn awaited(
     is_changed: bool,
     is_copying: bool,
 ) -> Turn<Step> {
-    let (name, writer) = (case.name(id), case.name(writer));
+    let name = case.name(id);
+    let writer = case.name(writer);
     let (why, limit) = match case.snapshot.absent().find(|(absent, _)| *absent == id) {
         // A server refuses commands while it loads a copy, and may not answer while it discards its data.
         Some((_, absence)) => {
@@ -148,7 +150,8 @@ pub fn next(
     known: Known<'_>,
     policy: LostCommits,
 ) -> Result<(ServerId, Next), AttemptVerdict> {
-    let (case, targets) = (Case { snapshot, request }, targets(snapshot, request));
+    let case = Case { snapshot, request };
+    let targets = targets(snapshot, request);
     let no_server =
         || AttemptVerdict::refuse(format!("{} has no server", case.op().region), RetryAdvice::Never);
     let first = targets.first().copied().or((0..snapshot.servers.len()).find(|id| case.is_own(*id)));
@@ -213,7 +216,9 @@ fn spares_replicas(
             && [own, writer].into_iter().all(|holder| surplus(state, holder) != Surplus::None)
     });
     let Some((other, _)) = at_risk else { return Ok(()) };
-    let (name, replica, region) = (case.name(id), case.name(other), case.region(other));
+    let name = case.name(id);
+    let replica = case.name(other);
+    let region = case.region(other);
     let why =
         format!("{replica} is a replica of {name}, and may have data of its own: rejoin {region} first");
     Err(AttemptVerdict::refuse(why, RetryAdvice::Backoff))

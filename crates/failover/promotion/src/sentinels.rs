@@ -63,7 +63,8 @@ impl Monitoring<'_> {
     /// Why the Sentinels do not agree that the server is their master; `None` if none of them objects.
     pub fn dispute(self) -> Option<String> {
         self.sentinels.iter().find_map(|sentinel| {
-            let (name, watch) = (self.name(sentinel), sentinel.watch.as_ref().ok()?.as_ref()?);
+            let name = self.name(sentinel);
+            let watch = sentinel.watch.as_ref().ok()?.as_ref()?;
             let (address, run_id) = self.server;
             match (watch.is_failing_over, watch.run_id == run_id || watch.address == address.to_string()) {
                 (true, _) => Some(format!("{name} is failing over: wait until it has finished")),
@@ -79,8 +80,10 @@ impl Monitoring<'_> {
 
     /// What is wrong with the Sentinels, if the server has this role.
     pub fn defects(self, role: WriteRole) -> Vec<Defect> {
-        let (is_writer, master) = (role == WriteRole::Writer, self.master);
-        let dispute = self.dispute().filter(|_| is_writer).map(|why| Defect::new(Concern::Handover, why));
+        let is_writer = role == WriteRole::Writer;
+        let master = self.master;
+        let dispute =
+            if is_writer { self.dispute().map(|why| Defect::new(Concern::Handover, why)) } else { None };
         let each = self.sentinels.iter().filter_map(|sentinel| {
             let (concern, what) = match &sentinel.watch {
                 Err(why) => (
@@ -129,7 +132,10 @@ fn is_replaced(snapshot: &Snapshot, op: &DatabaseOp, state: &ReportedState) -> b
 /// The server that its region's Sentinels should monitor: the only writer, unless a promotion has replaced it.
 pub fn master(snapshot: &Snapshot, op: &DatabaseOp) -> Option<ServerId> {
     let mut writers = snapshot.reachable().filter(|(_, state)| state.role == WriteRole::Writer);
-    let (id, state) = writers.next().filter(|_| writers.next().is_none())?;
+    let (id, state) = writers.next()?;
+    if writers.next().is_some() {
+        return None;
+    }
     (!is_replaced(snapshot, op, state)).then_some(id)
 }
 

@@ -40,15 +40,17 @@ fn cannot_hold(name: &str, own: RedisMemory, writers: Option<RedisMemory>) -> Op
         None if own.used > limit.saturating_add(limit / 10) => (true, own.used.saturating_mul(2)),
         None => return None,
     };
-    let (used, limit) = (Lag::Bytes(own.used), Lag::Bytes(limit));
-    let defect = match is_too_small {
-        true => Defect::unfit(
+    let used = Lag::Bytes(own.used);
+    let limit = Lag::Bytes(limit);
+    let defect = if is_too_small {
+        Defect::unfit(
             "maxmemory",
             format!(
                 "as the writer, {name} would evict keys or refuse writes: it holds {used}, and its maxmemory is {limit}"
             ),
-        ),
-        false => Defect::new(Concern::Note, format!("{name} has a lower maxmemory than the writer: {limit}")),
+        )
+    } else {
+        Defect::new(Concern::Note, format!("{name} has a lower maxmemory than the writer: {limit}"))
     };
     Some(defect.fix([format!("CONFIG SET maxmemory {wanted};"), "CONFIG REWRITE;".to_owned()]))
 }
@@ -60,7 +62,7 @@ impl Case<'_> {
             |state: &ReportedState| state.role == WriteRole::Writer || self.has_fenced_writer(state);
         let writers =
             self.others(id).find(|(_, state)| is_source(state)).and_then(|(_, it)| it.profile.memory);
-        let memory = own.profile.memory.filter(|_| own.role == WriteRole::Standby);
+        let memory = if own.role == WriteRole::Standby { own.profile.memory } else { None };
         own.defects
             .iter()
             .cloned()

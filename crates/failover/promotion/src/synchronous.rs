@@ -48,7 +48,9 @@ impl Synchronous {
 
 /// The names of a list. Within double quotes a name may have commas and spaces, and `""` for a quote.
 fn names(list: &str) -> Vec<String> {
-    let (mut names, mut name, mut quoted) = (Vec::new(), String::new(), false);
+    let mut names = Vec::new();
+    let mut name = String::new();
+    let mut quoted = false;
     let mut letters = list.chars().peekable();
     while let Some(letter) = letters.next() {
         match letter {

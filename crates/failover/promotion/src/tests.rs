@@ -334,7 +334,8 @@ fn an_approval_covers_a_standby_that_still_follows_the_rival_writer() {
     let servers = |position: u64| {
         let rival = ReportedState { names: vec!["a".to_owned()], ..wal(WriteRole::Writer, 1, position) };
         let log = Log::Wal { system: 7, timeline: 2, received: 60, replayed: 60, forked_at: Some(40) };
-        let (from, timeout) = (Some("a".to_owned()), Duration::from_secs(60));
+        let from = Some("a".to_owned());
+        let timeout = Duration::from_secs(60);
         let stream = Stream { from, position: None, silent_for: None, active: true, timeout, setting: "" };
         let standby = ReportedState { stream: Some(stream), ..wal(WriteRole::Standby, 1, position) };
         snapshot([Some(rival), Some(ReportedState::new(WriteRole::Writer, log)), Some(standby)])
@@ -370,8 +371,8 @@ fn a_question_recommends_only_a_move_that_is_possible() {
 
     // b was promoted by hand, and has commits of its own.
     let promoted = servers(gtids(WriteRole::Writer, "2", "0-1-20,1-2-5"));
-    let (asked, refused) =
-        (question(assess(&promoted, &request(&to_b))), refusal(assess(&promoted, &request(&to_c))));
+    let asked = question(assess(&promoted, &request(&to_b)));
+    let refused = refusal(assess(&promoted, &request(&to_c)));
     assert!(!asked.contains("--to c") && asked.contains(&refused), "{asked}");
 
     let stopped = servers(gtids(WriteRole::Standby, "2", "0-1-20,1-2-5"));

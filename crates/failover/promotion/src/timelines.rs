@@ -29,7 +29,8 @@ impl Timelines {
     pub fn parse(current: u32, history: &str) -> Option<Self> {
         let entry = |line: &str| {
             let mut fields = line.split_whitespace();
-            let (timeline, (high, low)) = (fields.next()?.parse().ok()?, fields.next()?.split_once('/')?);
+            let timeline = fields.next()?.parse().ok()?;
+            let (high, low) = fields.next()?.split_once('/')?;
             let half = |digits| u32::from_str_radix(digits, 16).ok().map(u64::from);
             Some((timeline, half(high)? << 32 | half(low)?))
         };
@@ -101,7 +102,9 @@ mod tests {
 
     #[test]
     fn equal_numbers_do_not_make_equal_histories() {
-        let (one, two, four) = (of(1, ""), of(2, TWO), of(4, FOUR));
+        let one = of(1, "");
+        let two = of(2, TWO);
+        let four = of(4, FOUR);
         assert_eq!(one.within(&four), Some(Kinship::ForkedAt(0x300_0060)));
         assert_eq!(two.within(&four), Some(Kinship::ForkedAt(0x1_0500_0000)));
         assert_eq!(two.within(&two), Some(Kinship::Same));

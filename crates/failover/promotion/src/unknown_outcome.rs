@@ -28,7 +28,8 @@ pub(super) fn writer(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
     }
     let stands = if state.is_primary() { "accepts no writes yet" } else { "is still a standby" };
     let fence = state.record.as_ref().filter(|record| record.is_fence()).map_or_else(String::new, |fence| {
-        let (region, since) = (&fence.region, fence.since);
+        let region = &fence.region;
+        let since = fence.since;
         format!("; applications are without a writer: {region} was fenced at {since}, and the next attempt continues")
     });
     Err(AttemptVerdict::refuse(format!("{name} {stands}{fence}"), RetryAdvice::Backoff))

@@ -62,7 +62,8 @@ impl<'a> UnreachableRisks<'a> {
         candidate: Reachable<'a>,
         source: Option<Reachable<'_>>,
     ) -> Result<Self, AttemptVerdict> {
-        let (op, absent) = (case.op(), case.snapshot.absent());
+        let op = case.op();
+        let absent = case.snapshot.absent();
         if let Some((id, absence)) = absent.clone().find(|(_, absence)| absence.denied) {
             let why = format!("{} may be the writer and cannot be fenced: {}", case.name(id), absence.why);
             return Err(AttemptVerdict::refuse(why, RetryAdvice::Backoff));
@@ -127,9 +128,10 @@ impl<'a> UnreachableRisks<'a> {
         // The daemon has opened no obligations for a promotion whose outcome it never got.
         let is_unknown = case.op().promoted.is_some_and(|known| candidate.promotion() > Some(known));
         let has_written_since = fence.is_some_and(|fence| case.has_lost_writer_outside(&fence.region));
-        match has_rival || is_unknown || has_written_since {
-            true => case.snapshot.absent().map(|(id, _)| id).collect(),
-            false => self.suspects.clone(),
+        if has_rival || is_unknown || has_written_since {
+            case.snapshot.absent().map(|(id, _)| id).collect()
+        } else {
+            self.suspects.clone()
         }
     }
 
@@ -144,18 +146,17 @@ impl<'a> UnreachableRisks<'a> {
         let streams = || self.connected.iter().map(|(_, stream)| stream);
         let is_clear = streams().any(|stream| stream.is_alive() || stream.closes_in().is_none())
             || streams().all(|stream| stream.is_overdue());
-        match is_clear || !case.request.patient {
-            true => Ok(()),
-            false => Err(self.wait(case, Awaited::SignOfLife)),
-        }
+        if is_clear || !case.request.patient { Ok(()) } else { Err(self.wait(case, Awaited::SignOfLife)) }
     }
 
     /// Waits until no standby is connected to the writer, unless a guard stops it or an operator has accepted that.
     pub fn outlast(&self, case: Case<'_>) -> Result<(), AttemptVerdict> {
         let longest = self.connected.iter().filter_map(|(_, stream)| stream.closes_in()).max();
-        match longest.filter(|_| !self.guarded && !case.request.approval.covers(&Hazard::StillConnected)) {
-            Some(longest) => Err(self.wait(case, Awaited::Disconnect(longest))),
-            None => Ok(()),
+        match longest {
+            Some(longest) if !self.guarded && !case.request.approval.covers(&Hazard::StillConnected) => {
+                Err(self.wait(case, Awaited::Disconnect(longest)))
+            }
+            _ => Ok(()),
         }
     }
 
@@ -184,7 +185,7 @@ fn allowed_loss(case: Case<'_>, (_, candidate): Reachable<'_>) -> MaximumLag {
     let is_connected = candidate.stream.is_some() && case.snapshot.upstream(candidate).is_none();
     // A guard ends the connection, and is asked only once the loss is accepted.
     let has_asked_guard = case.request.done.iter().any(|step| matches!(step, Step::StopByGuard(_)));
-    let log = case.op().writer_log.as_ref().filter(|_| hangs && (is_connected || has_asked_guard));
+    let log = if hangs && (is_connected || has_asked_guard) { case.op().writer_log.as_ref() } else { None };
     let allowed = case.op().maximum_lag;
     MaximumLag {
         time: allowed.time + log.map_or(Duration::ZERO, |log| log.unchanged_for(case.snapshot.at)),
@@ -208,7 +209,8 @@ fn loss(
 ) -> Option<Estimate> {
     let is_usurped = case.is_usurper(source.unwrap_or(own));
     let source = source.map(|(_, source)| source);
-    let (timeline, position) = (candidate.timeline(), candidate.log.position());
+    let timeline = candidate.timeline();
+    let position = candidate.log.position();
     let is_recorded =
         candidate.record.as_ref().is_some_and(|record| !record.is_fence() && record.timeline == timeline);
     let mut estimate = match candidate.log {

@@ -40,7 +40,9 @@ impl Case<'_> {
 
     /// What the writer has, and a standby would lack as its successor.
     pub(super) fn lost_with_role(self, writer: Reachable<'_>, standby: Reachable<'_>) -> Vec<Defect> {
-        let (theirs, own, name) = (&writer.1.profile.role, &standby.1.profile.role, self.name(standby.0));
+        let theirs = &writer.1.profile.role;
+        let own = &standby.1.profile.role;
+        let name = self.name(standby.0);
         let mut defects = Vec::from_iter(self.missing_slots(writer, standby));
         if own.awaited_slots.contains(&own.own_slot) {
             let what = format!(
@@ -72,13 +74,14 @@ pub fn superseded_slots(snapshot: &Snapshot, writer: ServerId) -> Vec<(ServerId,
             .slots
             .iter()
             .find(|it| it.name == slot.name && it.is_active && it.is_logical == slot.is_logical);
-        match slot.is_logical {
+        if slot.is_logical {
             // A new slot with the same name lacks the changes that this one still has.
-            true => successor.is_some_and(|it| it.is_synced),
+            successor.is_some_and(|it| it.is_synced)
+        } else {
             // Another consumer, such as a backup tool, may use slots with one name on several servers.
-            false => snapshot.reachable().any(|(id, it)| {
+            snapshot.reachable().any(|(id, it)| {
                 it.profile.role.own_slot == slot.name && (id == writer || successor.is_some())
-            }),
+            })
         }
     };
     let standbys =

@@ -37,7 +37,7 @@ impl Execution {
         }
         for position in 0..self.stages.len() {
             let stage = &self.stages[position];
-            let answers = self.answers_again(stage, seen).filter(|_| !is_crashing(stage, seen));
+            let answers = if is_crashing(stage, seen) { None } else { self.answers_again(stage, seen) };
             self.stages[position].obsolete_question = answers.map(|(description, _)| description);
         }
         self.certain_since = self.is_loss_certain(seen).then(|| self.certain_since.unwrap_or(now));
@@ -58,7 +58,10 @@ impl Execution {
         let Subject::Stage { stage: name, .. } = of else { return Ok(()) };
         let Some(stage) = self.position(name).map(|position| &self.stages[position]) else { return Ok(()) };
         stage.check_enough_approvers(*what, by)?;
-        match stage.obsolete_question.as_ref().filter(|_| *what == OrderVerb::Approve) {
+        if *what != OrderVerb::Approve {
+            return Ok(());
+        }
+        match stage.obsolete_question.as_ref() {
             None => Ok(()),
             Some(why) => Err(format!(
                 "{why}, so there is nothing to approve any more; to continue without an approval: {}",
@@ -89,7 +92,10 @@ impl Execution {
         let changed = self.stages.iter().filter(|stage| !self.is_as_before(stage, seen, now));
         let changed: Vec<_> = changed.map(|stage| format!("`{}`", stage.plan.name)).collect();
         let waits = self.ending.is_none() && self.waits_for_operator() && !changed.is_empty();
-        let gone = self.reason_gone(seen, now).filter(|_| waits)?;
+        let gone = self.reason_gone(seen, now)?;
+        if !waits {
+            return None;
+        }
         Some(format!("{gone}; it stays open, because {} may have changed something", changed.join(", ")))
     }
 
@@ -127,8 +133,10 @@ impl Execution {
 
     /// Repeats a promotion that has failed or asked before its target became the writer.
     fn adopts_writer(&self, seen: &Seen) -> Option<AutomaticOrder> {
-        let (position, node) =
-            self.promoted_by_hand(seen).filter(|_| self.hold.is_none() && self.cause.is_automatic())?;
+        let (position, node) = self.promoted_by_hand(seen)?;
+        if self.hold.is_some() || !self.cause.is_automatic() {
+            return None;
+        }
         let stage = &self.stages[position];
         let is_outdated =
             matches!(stage.phase, Phase::Asking { .. } | Phase::Failed) && node.since > stage.waits_since?;
@@ -160,7 +168,10 @@ impl Execution {
         let asks = |stage: &Stage| {
             stage.plan.confirms_loss && matches!(stage.phase, Phase::Asking { .. }) && !stage.was_declined
         };
-        let position = self.stages.iter().position(asks).filter(|_| !self.held())?;
+        let position = self.stages.iter().position(asks)?;
+        if self.held() {
+            return None;
+        }
         self.certain_since.filter(|since| now.since(*since) >= self.stages[position].plan.confirms_after)?;
         seen.regions
             .get(&self.plan.health_key(&self.plan.activate))
@@ -172,11 +183,14 @@ impl Execution {
     fn reason_gone(&self, seen: &Seen, now: Mono) -> Option<String> {
         let Cause::Flip { region: name, health, generation, .. } = &self.cause else {
             let mut waiting = self.stages.iter().filter(|stage| stage.waits_for_operator()).peekable();
-            waiting.peek().filter(|_| self.hold.is_none())?;
+            if waiting.peek().is_none() || self.hold.is_some() {
+                return None;
+            }
             let mut description = None;
             for stage in waiting {
                 let (why, since) = self.answers_again(stage, seen)?;
-                description = Some(why).filter(|_| now.since(since) >= LASTING && !is_crashing(stage, seen));
+                description =
+                    if now.since(since) >= LASTING && !is_crashing(stage, seen) { Some(why) } else { None };
                 description.as_ref()?;
             }
             return description;
@@ -275,7 +289,10 @@ impl Execution {
     fn asks_again(&self, seen: &Seen, now: Mono) -> Option<AutomaticOrder> {
         let is_steady = |region| seen.regions.get(&self.plan.health_key(region)).is_some_and(|it| !it.wavers);
         let is_lost = matches!(&self.cause, Cause::Flip { region, .. } if is_steady(region));
-        self.stages.iter().enumerate().filter(|_| !self.held()).find_map(|(position, stage)| {
+        if self.held() {
+            return None;
+        }
+        self.stages.iter().enumerate().find_map(|(position, stage)| {
             let (why, since) = self.answers_again(stage, seen)?;
             (is_crashing(stage, seen) || (is_lost && now.since(since) >= LASTING_IN_A_LOST_REGION))
                 .then_some(AutomaticOrder::AsksAgain(position, why))

@@ -28,7 +28,7 @@ impl Execution {
             headline: String::new(),
             why,
             strands: None,
-            stays_because: self.stays_because.clone().filter(|_| !state.is_over()),
+            stays_because: if state.is_over() { None } else { self.stays_because.clone() },
             decisions: if state.is_over() { Vec::new() } else { self.decisions() },
             started: self.started,
             ended: None,
@@ -94,7 +94,8 @@ impl Execution {
             let names = each.filter(|(at, _)| self.was_undone(*at) == done);
             names.map(|(_, stage)| format!("`{}`", stage.plan.name)).collect::<Vec<_>>().join(", ")
         };
-        let (undone, left) = (names(true), names(false));
+        let undone = names(true);
+        let left = names(false);
         let undone = if undone.is_empty() { undone } else { format!("; undone: {undone}") };
         let left = if left.is_empty() { left } else { format!("; not undone: {left}") };
         undone + &left
@@ -138,7 +139,7 @@ impl Execution {
                 choices.push(OrderVerb::Cancel);
             }
             let commands = choices.iter().map(|order| self.command(*order, stage)).collect();
-            let hazards = stage.hazards.clone().filter(|_| matches!(stage.phase, Phase::Asking { .. }));
+            let hazards = if matches!(stage.phase, Phase::Asking { .. }) { stage.hazards.clone() } else { None };
             Decision {
                 stage: Some(stage.plan.name.clone()),
                 what,
@@ -160,7 +161,7 @@ impl Execution {
 
     /// Like [`Self::command`], but the caller decides whether the stage is named.
     pub fn command_naming(&self, order: OrderVerb, stage: &Stage, names_stage: bool) -> String {
-        let question = self.question(stage).filter(|_| order.answers_a_question());
+        let question = if order.answers_a_question() { self.question(stage) } else { None };
         command_on(order, &self.id.0, names_stage.then_some(&stage.plan.name), question)
     }
 

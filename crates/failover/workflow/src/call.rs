@@ -398,16 +398,15 @@ impl ApprovalOp {
     pub fn outcome(&self, approved: bool) -> Outcome {
         let more =
             if self.persons > 1 { format!(" {} persons must approve", self.persons) } else { String::new() };
-        match approved {
-            true => Outcome::Applied {
+        if approved {
+            Outcome::Applied {
                 detail: "it was approved".to_owned(),
                 outputs: BTreeMap::new(),
                 owed: None,
                 also_owed: Vec::new(),
-            },
-            false => {
-                Outcome::Ask { question: format!("{}{more}", self.question), hazards: Vec::new(), shut: None }
             }
+        } else {
+            Outcome::Ask { question: format!("{}{more}", self.question), hazards: Vec::new(), shut: None }
         }
     }
 }

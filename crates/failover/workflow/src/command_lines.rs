@@ -31,7 +31,9 @@ pub(super) fn command_on(
 
 /// The command that starts a workflow.
 pub(super) fn run(workflow: &str, from: &str, to: &str) -> String {
-    let (workflow, from, to) = (quoted(workflow), quoted(from), quoted(to));
+    let workflow = quoted(workflow);
+    let from = quoted(from);
+    let to = quoted(to);
     format!("pointsman workflow run {workflow} --from {from} --to {to} {REASON}")
 }
 
@@ -48,9 +50,10 @@ pub fn with_options(description: &str, options: &str) -> String {
 /// Quotes a word for the shell if it needs that.
 pub fn quoted(word: &str) -> Cow<'_, str> {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=@%+,".contains(c);
-    match !word.is_empty() && word.chars().all(plain) {
-        true => Cow::Borrowed(word),
-        false => Cow::Owned(format!("'{}'", word.replace('\'', r"'\''"))),
+    if !word.is_empty() && word.chars().all(plain) {
+        Cow::Borrowed(word)
+    } else {
+        Cow::Owned(format!("'{}'", word.replace('\'', r"'\''")))
     }
 }
 

@@ -36,7 +36,10 @@ impl Wish {
 /// The other region, if there are exactly two.
 pub(super) fn other(config: &Config, region: RegionId) -> Option<RegionId> {
     let mut others = config.regions.ids().filter(|id| *id != region);
-    others.next().filter(|_| others.next().is_none())
+    match (others.next(), others.next()) {
+        (Some(only), None) => Some(only),
+        _ => None,
+    }
 }
 
 /// A side of the move, or a region by name.

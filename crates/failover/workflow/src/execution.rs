@@ -260,7 +260,9 @@ impl Execution {
                 } else {
                     next.wake(overdue);
                 }
-            } else if let Some(why) = self.why_not_attempted(stage, context).filter(|_| act == Act::Apply) {
+            } else if let Some(why) = self.why_not_attempted(stage, context)
+                && act == Act::Apply
+            {
                 // The call was certainly never dispatched: only this process could have dispatched it.
                 let outcome = Outcome::not_applied(format!("not started: {why}"), RetryAdvice::Backoff);
                 next.records.push(self.answer(stage, intent.index, act, outcome, true, context));
@@ -312,7 +314,10 @@ impl Execution {
         }
         for stage in self.stages.iter().filter(|stage| self.is_in_active_part(stage)) {
             let expires = stage.can_expire() && !stage.timeout_would_overrule();
-            let Some(deadline) = stage.deadline().filter(|_| expires) else { continue };
+            let Some(deadline) = stage.deadline() else { continue };
+            if !expires {
+                continue;
+            }
             if context.now >= deadline {
                 next.records.push(Record::Expired(Expired { of: self.subject(stage) }));
             } else {
@@ -339,7 +344,9 @@ impl Execution {
                 Phase::Waiting | Phase::Backoff { .. } if self.withdrawn.is_some() => continue,
                 Phase::Waiting if !held && self.may_start(stage) => {
                     if let Some(why) = self.not_needed(stage) {
-                        let (of, what, by) = (self.subject(stage), OrderVerb::Skip, By::daemon(&why));
+                        let of = self.subject(stage);
+                        let what = OrderVerb::Skip;
+                        let by = By::daemon(&why);
                         next.records.push(Record::Order(ExecutionOrder { of, what, by }));
                         continue;
                     }
@@ -368,7 +375,8 @@ impl Execution {
                 _ => continue,
             };
             let attempt = stage.attempt_of(act);
-            let (of, heard) = (self.subject(stage), String::new());
+            let of = self.subject(stage);
+            let heard = String::new();
             next.records.push(Record::Intent(Intent { of, act, attempt, heard }));
         }
     }
@@ -452,7 +460,8 @@ impl Execution {
             stage.obsolete_question = None;
         }
         // The next comparison with observations computes these again.
-        (self.automatic_order, self.stays_because) = (None, None);
+        self.automatic_order = None;
+        self.stays_because = None;
         self.evaluate_at = Mono::default();
         Ok(())
     }
@@ -484,7 +493,10 @@ impl Execution {
             OnFailure::Rollback => true,
             OnFailure::Continue | OnFailure::Pause => return,
         };
-        if let Some(moved) = self.irreversible_stage().filter(|_| undone && self.ending.is_none()) {
+        if let Some(moved) = self.irreversible_stage()
+            && undone
+            && self.ending.is_none()
+        {
             let why = format!("nothing is undone, because `{}` may have moved a writer", moved.plan.name);
             self.stages[failed].needs_operator(&why);
             return;

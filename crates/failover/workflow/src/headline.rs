@@ -76,7 +76,8 @@ fn database(name: &str, each: &Move, all: &Seen, view: &ExecutionView) -> String
             if let Some(lost) =
                 all.regions.get(*region).filter(|it| each.done.is_none() && it.health.is_bad())
             {
-                let (health, since) = (lost.health, moment(lost.since));
+                let health = lost.health;
+                let since = moment(lost.since);
                 return format!(
                     "The writer of `{name}` answers in {region}, which has been {health} since {since}"
                 );
@@ -131,9 +132,10 @@ fn without_writer(
     });
     let nodes = nodes.collect::<Vec<_>>().join(", ");
     let since = seen.nobody_since.map_or_else(String::new, |since| format!(" since {}", moment(since)));
-    let who = match hidden {
-        false => format!("Nobody can write to `{name}`{since}: {nodes}"),
-        true => format!("No reachable server accepts writes to `{name}`{since}: {nodes}"),
+    let who = if hidden {
+        format!("No reachable server accepts writes to `{name}`{since}: {nodes}")
+    } else {
+        format!("Nobody can write to `{name}`{since}: {nodes}")
     };
     // Running the move again would target the server that has just stopped responding.
     let is_silent =

@@ -167,7 +167,8 @@ mod tests {
 
     #[test]
     fn identities_are_read_as_they_are_written() {
-        let (name, credential) = ("alice".to_owned(), "phone".to_owned());
+        let name = "alice".to_owned();
+        let credential = "phone".to_owned();
         for (text, identity) in [
             ("alice (uid 1000)", Identity::Local { name: name.clone(), uid: 1000 }),
             (
@@ -216,7 +217,8 @@ mod tests {
             ("alice (credential phone)", "bob (credential laptop)", false),
             ("alice (credential phone)", "bob (uid 1000)", false),
         ] {
-            let (one, other) = (Identity::parse(one), Identity::parse(other));
+            let one = Identity::parse(one);
+            let other = Identity::parse(other);
             assert_eq!(one.is_same_person(&other), is_same, "{one}, {other}");
             assert_eq!(other.is_same_person(&one), is_same, "{other}, {one}");
         }

@@ -55,7 +55,8 @@ impl InFlight {
             let unheard = self.overdue(intent).is_some() && self.answer(intent).is_none();
             self.given_up = unheard.then_some(intent);
         }
-        (self.sent, self.received) = (None, None);
+        self.sent = None;
+        self.received = None;
     }
 
     /// Whether a call to act was given up without an answer. Returns `true` only once.
@@ -65,6 +66,7 @@ impl InFlight {
 
     /// Forgets all calls: their answers are in the journal.
     pub fn settle(&mut self) {
-        (self.sent, self.received) = (None, None);
+        self.sent = None;
+        self.received = None;
     }
 }

@@ -40,7 +40,8 @@ impl CountedLoss {
 
     /// The count as a sentence, without a full stop.
     pub fn summary(&self) -> String {
-        let (cluster, place) = (&self.cluster, self.region.as_deref().unwrap_or("the replaced servers"));
+        let cluster = &self.cluster;
+        let place = self.region.as_deref().unwrap_or("the replaced servers");
         match self.transactions {
             0 if self.at_least => format!(
                 "An unknown number of transactions of `{cluster}` may be lost: they exist only in {place}"

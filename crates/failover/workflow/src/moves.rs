@@ -65,9 +65,10 @@ pub struct Promotion {
 impl Promotion {
     /// Whether this is a later promotion of the same cluster. Executions hold a cluster one after the other.
     pub fn follows(&self, other: &Self) -> bool {
-        match self.execution == other.execution {
-            true => self.stage != other.stage,
-            false => self.execution.number() > other.execution.number(),
+        if self.execution == other.execution {
+            self.stage != other.stage
+        } else {
+            self.execution.number() > other.execution.number()
         }
     }
 }

@@ -100,7 +100,8 @@ impl Obligation {
                     next.wake(*until);
                 } else {
                     let attempt = self.attempts + u32::from(*act == Act::Apply);
-                    let (of, heard) = (self.subject(), self.description.clone());
+                    let of = self.subject();
+                    let heard = self.description.clone();
                     next.records.push(Record::Intent(Intent { of, act: *act, attempt, heard }));
                 }
             }
@@ -176,7 +177,10 @@ impl Obligation {
     /// Retries the obligation now. This is not a decision, so it is not journaled.
     pub fn nudge(&mut self) {
         match &mut self.phase {
-            Phase::Idle { until, .. } => (*until, self.evaluate_at) = (Mono::default(), Mono::default()),
+            Phase::Idle { until, .. } => {
+                *until = Mono::default();
+                self.evaluate_at = Mono::default();
+            }
             Phase::Running { .. } => self.skip_backoff = true,
             Phase::Unresolved => {}
         }

@@ -30,7 +30,8 @@ impl Execution {
                     None => format!("`{}` is not paused", self.id),
                     Some(stage) => {
                         let commands = stage.choices().iter().map(|order| self.command(*order, stage));
-                        let (name, state) = (&stage.plan.name, stage.state());
+                        let name = &stage.plan.name;
+                        let state = stage.state();
                         let waits = format!(
                             "`{}` waits for an operator's decision on stage `{name}`, which is {state}",
                             self.id
@@ -118,7 +119,9 @@ impl Execution {
                 stage.retried = retried;
                 stage.order(what, &order.by, at, now)?;
                 // Skipping a stage whose condition does not hold is not an exception.
-                if let Some(why) = not_needed.filter(|_| what == OrderVerb::Skip) {
+                if let Some(why) = not_needed
+                    && what == OrderVerb::Skip
+                {
                     stage.description = why;
                     stage.settle(Settled::LeftOut, at);
                 }
@@ -138,7 +141,8 @@ impl Execution {
 impl Stage {
     /// Whether an operator may give this order to the stage now, and if not, why not.
     pub fn may(&self, what: OrderVerb) -> Result<(), String> {
-        let (name, state) = (&self.plan.name, self.state());
+        let name = &self.plan.name;
+        let state = self.state();
         let fits = match what {
             OrderVerb::Approve => matches!(self.phase, Phase::Asking { .. } | Phase::Declined),
             OrderVerb::Decline => matches!(self.phase, Phase::Asking { .. }),
@@ -275,11 +279,14 @@ impl Stage {
                 // promotion.
                 self.touched &= what != OrderVerb::NotApplied || self.plan.op.database().is_some();
                 // The stage gets all its attempts and its whole timeout again.
-                (self.tries, self.inconclusive_checks, self.clock) = (0, 0, None);
+                self.tries = 0;
+                self.inconclusive_checks = 0;
+                self.clock = None;
                 self.phase = Phase::Backoff { until: now };
             }
             (OrderVerb::Decline, _) => {
-                (self.approved, self.was_declined) = (false, true);
+                self.approved = false;
+                self.was_declined = true;
                 self.questions += 1;
                 self.description = format!("declined by {by}");
                 self.phase = Phase::Declined;

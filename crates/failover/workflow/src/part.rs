@@ -108,7 +108,8 @@ impl Execution {
 
     /// The stages that one waits for. A skipped stage is settled ahead of its turn, so its predecessors count instead.
     pub fn unsettled_before<'a>(&'a self, stage: &Stage) -> impl Iterator<Item = &'a Stage> {
-        let (mut ahead, mut seen) = (VecDeque::from(stage.plan.needs.clone()), BTreeSet::new());
+        let mut ahead = VecDeque::from(stage.plan.needs.clone());
+        let mut seen = BTreeSet::new();
         std::iter::from_fn(move || {
             loop {
                 let at = ahead.pop_front()?;

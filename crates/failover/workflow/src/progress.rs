@@ -19,14 +19,12 @@ impl Execution {
         done.retain(|(_, op)| op.role == DatabaseRole::Writer);
         done.sort_by_key(|(stage, _)| stage.ended.unwrap_or(Timestamp::MAX));
         let each = done.into_iter().map(|(stage, op)| {
+            let candidate = if op.patroni.is_none() { op.candidate() } else { None };
             let promotion = Promotion {
                 execution: self.id.clone(),
                 stage: stage.plan.name.clone(),
                 region: op.region.clone(),
-                server: op
-                    .candidate()
-                    .filter(|_| op.patroni.is_none())
-                    .map(|node| node.target.address.clone()),
+                server: candidate.map(|node| node.target.address.clone()),
                 token: stage.outputs.get(PROMOTION).and_then(|token| Token::parse(token)).or(stage.promotion),
                 occasion: self.occasion(),
             };
@@ -42,7 +40,8 @@ impl ExecutionView {
         self.moves.iter().filter_map(|each| {
             let Moved::Database(cluster) = &each.what else { return None };
             let of_earlier_release = || {
-                let (execution, region) = (self.id.clone(), each.done.and(each.to.first())?.clone());
+                let execution = self.id.clone();
+                let region = each.done.and(each.to.first())?.clone();
                 Some(Promotion {
                     execution,
                     stage: String::new(),
@@ -63,7 +62,7 @@ impl Execution {
         let mut moves: Vec<Move> = Vec::new();
         for (position, stage) in self.main().enumerate() {
             let done = matches!(stage.phase, Phase::Settled(Settled::Applied | Settled::Vouched));
-            let done = stage.ended.filter(|_| done && !self.was_undone(position));
+            let done = if done && !self.was_undone(position) { stage.ended } else { None };
             match stage.plan.op.inner() {
                 Op::Database(op) => {
                     let what = Moved::Database(op.cluster.clone());
@@ -118,7 +117,7 @@ impl Move {
             self.done = done;
             self.gap = stage.outputs.get(GAP).cloned();
             let unfenced = stage.left_unfenced.clone();
-            self.unfenced = unfenced.filter(|_| !stage.outputs.contains_key(STOPPED_BY_GUARD));
+            self.unfenced = if stage.outputs.contains_key(STOPPED_BY_GUARD) { None } else { unfenced };
         }
         let earlier = self.shut.take();
         self.shut = match (earlier, stage.shut.clone()) {

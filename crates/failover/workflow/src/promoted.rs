@@ -24,7 +24,8 @@ impl DatabaseOp {
     /// Earlier releases read it as the fence of a region that has no server, so they keep it open and change nothing.
     pub fn restoration(&self, lowered: Lowered) -> Option<Owed> {
         let node = self.candidate()?;
-        let (name, region) = (self.name_of(node), format!("{} (durability)", self.region));
+        let name = self.name_of(node);
+        let region = format!("{} (durability)", self.region);
         let owed = OwedFence {
             within: Some(self.region.clone()),
             restores: Some((node.target.address.clone(), lowered)),

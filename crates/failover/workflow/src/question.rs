@@ -79,14 +79,16 @@ impl Execution {
         }
         let current: Vec<String> = open.map(|stage| self.describe_question(stage, what)).collect();
         let refused = format!("`{}` does not ask that question any more, so nothing was done", self.id);
-        Err(match current.is_empty() {
-            true => format!("{refused}; `pointsman workflow show {}` shows its state", self.id),
-            false => format!("{refused}\n{}", current.join("\n")),
+        Err(if current.is_empty() {
+            format!("{refused}; `pointsman workflow show {}` shows its state", self.id)
+        } else {
+            format!("{refused}\n{}", current.join("\n"))
         })
     }
 
     fn describe_question(&self, stage: &Stage, what: OrderVerb) -> String {
-        let (name, description) = (&stage.plan.name, &stage.description);
+        let name = &stage.plan.name;
+        let description = &stage.description;
         let question = match stage.phase {
             Phase::Declined => format!("stage `{name}` was {description}\nits question: {}", stage.asked),
             _ => format!("stage `{name}` now asks: {description}"),

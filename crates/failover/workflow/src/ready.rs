@@ -115,9 +115,10 @@ impl Statement {
 
     /// `redis-cli` accepts neither comments nor semicolons, so its commands are for a shell.
     fn line(&self) -> String {
-        match self.redis {
-            true => format!("redis-cli -u redis://{} {}\n", self.address, self.sql.trim_end_matches(';')),
-            false => format!("{}\n", self.sql),
+        if self.redis {
+            format!("redis-cli -u redis://{} {}\n", self.address, self.sql.trim_end_matches(';'))
+        } else {
+            format!("{}\n", self.sql)
         }
     }
 }

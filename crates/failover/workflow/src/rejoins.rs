@@ -34,7 +34,8 @@ pub fn triggered_rejoins(config: &Config, workflows: &[Workflow], op: &DatabaseO
         plans.filter(|plan| !plan.stages.iter().any(|stage| matches!(stage.op, Op::Approval(_))));
     let each = unattended.flat_map(|plan| {
         // A plan that changes roles waits until the promotion's execution has released the cluster.
-        let (region, is_immediate) = (Some(plan.activate.clone()), plan.clusters().next().is_none());
+        let region = Some(plan.activate.clone());
+        let is_immediate = plan.clusters().next().is_none();
         let rejoins = plan.rejoins(&op.cluster).into_iter();
         rejoins.map(move |rejoin| PlannedRejoin { region: region.clone(), is_immediate, ..rejoin })
     });

@@ -304,8 +304,11 @@ mod tests {
         let again = |after| Then::Again { after };
         let judge_check = |after| Then::Look { after };
         let fail = |why: &str| Then::Fail { why: why.to_owned() };
-        let (writer, reader) = (database(DatabaseRole::Writer), database(DatabaseRole::Reader));
-        let (blind, redo, seen) = (exec(false, false), exec(false, true), exec(true, true));
+        let writer = database(DatabaseRole::Writer);
+        let reader = database(DatabaseRole::Reader);
+        let blind = exec(false, false);
+        let redo = exec(false, true);
+        let seen = exec(true, true);
         let base = Case {
             op: &writer,
             retry: &retry,

@@ -500,7 +500,9 @@ impl Stage {
             (Some(earlier), Some(later)) => Some(Shut { since: earlier.since, ..later }),
             (earlier, later) => later.or(earlier),
         };
-        if let Some(shut) = self.shut.as_mut().filter(|_| self.request.is_sent()) {
+        if let Some(shut) = self.shut.as_mut()
+            && self.request.is_sent()
+        {
             shut.way_back.clear();
         }
         match &answer.then {
@@ -541,7 +543,8 @@ impl Stage {
     fn note_promotion(&mut self, outcome: &Outcome) {
         let writer = self.plan.op.database().filter(|op| op.role == DatabaseRole::Writer);
         let Some((op, promoted)) = writer.zip(outcome.promoted()) else { return };
-        (self.is_promoted, self.promotion) = (true, promoted.token.or(self.promotion));
+        self.is_promoted = true;
+        self.promotion = promoted.token.or(self.promotion);
         for owed in op.obligations(promoted) {
             if !self.has_left(&owed) {
                 if owed.within().is_none() {
@@ -621,7 +624,8 @@ impl Stage {
     /// The stage has failed, and an operator must decide although its `on_failure` says otherwise.
     pub fn needs_operator(&mut self, why: &str) {
         self.description = format!("{}; {why}", self.description);
-        (self.phase, self.ended) = (Phase::Failed, None);
+        self.phase = Phase::Failed;
+        self.ended = None;
     }
 
     pub fn settle(&mut self, how: Settled, at: Timestamp) {

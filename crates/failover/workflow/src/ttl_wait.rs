@@ -58,7 +58,8 @@ impl Plan {
     }
 
     fn follows_a_fence(&self, at: usize) -> bool {
-        let (mut open, mut seen) = (self.stages[at].needs.clone(), vec![false; self.stages.len()]);
+        let mut open = self.stages[at].needs.clone();
+        let mut seen = vec![false; self.stages.len()];
         while let Some(need) = open.pop() {
             if fences(&self.stages[need]) {
                 return true;
@@ -104,7 +105,10 @@ impl Execution {
         if stage.plan.awaits_ttls && stage.phase == Phase::Settled(Settled::Applied) {
             return Some("the wait for cached DNS answers is over".to_owned());
         }
-        let left = stage.ttl_wait.filter(|_| self.awaits_ttls(stage))?.ends.since(now?);
+        if !self.awaits_ttls(stage) {
+            return None;
+        }
+        let left = stage.ttl_wait?.ends.since(now?);
         let skip = self.command_naming(OrderVerb::Skip, stage, true);
         Some(format!("waits {} for cached DNS answers to expire; to move now: {skip}", rounded_up_span(left)))
     }

@@ -155,7 +155,9 @@ pub struct Decision {
 impl Decision {
     /// The last sentence of the question that can be approved, which says what an approval does.
     pub fn headline(&self) -> Option<&str> {
-        self.question.as_ref().filter(|_| self.choices.contains(&OrderVerb::Approve))?;
+        if self.question.is_none() || !self.choices.contains(&OrderVerb::Approve) {
+            return None;
+        }
         let text = self.declined_question.as_deref().or_else(|| Some(self.what.split_once(": ")?.1))?;
         match text.rfind('?') {
             Some(end) => text[..=end].rsplit(". ").next(),

@@ -53,7 +53,8 @@ impl Dates {
 
     /// Explains why dates cannot be trusted at the moment; `None` if they can.
     pub fn doubt(&self) -> Option<String> {
-        let (step, now) = (self.stepped?, self.last?);
+        let step = self.stepped?;
+        let now = self.last?;
         let by = Duration::from_secs(u64::try_from(step.by.unsigned_abs() / 1000).unwrap_or(u64::MAX));
         let way = if step.by > 0 { "ahead" } else { "back" };
         let ago = Duration::from_secs(now.mono.since(step.at).as_secs());

@@ -20,10 +20,11 @@ impl Reading {
     /// The number is negative, too large or NaN.
     pub fn checked(self) -> Result<Self, String> {
         // The upper limit keeps sums of loads finite.
-        match (0.0..=1e15).contains(&self.value) {
+        if (0.0..=1e15).contains(&self.value) {
             // Without the sign of -0.
-            true => Ok(Self { value: self.value.abs(), ..self }),
-            false => Err(format!("{} is not a load: it must be a number from 0 to 1e15", self.value)),
+            Ok(Self { value: self.value.abs(), ..self })
+        } else {
+            Err(format!("{} is not a load: it must be a number from 0 to 1e15", self.value))
         }
     }
 }

@@ -150,8 +150,11 @@ impl Window {
 
     /// Keeps the conclusions and applies a new schedule (on reload).
     pub fn rescheduled(mut self, schedule: &Schedule) -> Self {
-        (self.rise, self.fall, self.interval) = (schedule.rise, schedule.fall, schedule.interval);
-        (self.rising, self.falling) = (schedule.rising(), schedule.falling());
+        self.rise = schedule.rise;
+        self.fall = schedule.fall;
+        self.interval = schedule.interval;
+        self.rising = schedule.rising();
+        self.falling = schedule.falling();
         self
     }
 
@@ -306,7 +309,8 @@ mod tests {
 
     #[test]
     fn probes_early_until_the_verdict_is_decided() {
-        let (rise, fall) = (Duration::from_millis(100), Duration::from_millis(200));
+        let rise = Duration::from_millis(100);
+        let fall = Duration::from_millis(200);
         let retry = Retry { rise, fall, asked: false };
         let schedule = Schedule { interval: SECOND, rise: 3, fall: 2, retry, ..Schedule::DEFAULT };
         let early_probes = |schedule: &Schedule, results: &str| {

@@ -59,9 +59,10 @@ impl Absent {
 
     /// Standing of a group that can commit. `description` is the reason.
     pub(super) fn standing_with_margin(&self, is_intact: bool, description: String) -> (Standing, String) {
-        match is_intact {
-            true => (Standing::Quorum, description),
-            false => (Standing::Degraded, format!("{description}; none can be spared{}", self.bracketed())),
+        if is_intact {
+            (Standing::Quorum, description)
+        } else {
+            (Standing::Degraded, format!("{description}; none can be spared{}", self.bracketed()))
         }
     }
 
@@ -89,11 +90,10 @@ pub(super) fn standing_without_reports<'a>(
 ) -> (Standing, String) {
     let local: Vec<_> = local.into_iter().collect();
     let absent = Absent::count(local.iter().copied());
-    match absent.refused == local.len() {
-        true => (Standing::Degraded, "its members refuse connections; the group is still working".to_owned()),
-        false => {
-            (Standing::Unknown, format!("its members: {}; the group is still working", absent.describe()))
-        }
+    if absent.refused == local.len() {
+        (Standing::Degraded, "its members refuse connections; the group is still working".to_owned())
+    } else {
+        (Standing::Unknown, format!("its members: {}; the group is still working", absent.describe()))
     }
 }
 

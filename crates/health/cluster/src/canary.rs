@@ -94,9 +94,10 @@ fn region_standing(
             let read_only =
                 |view: &NodeView| matches!(view, NodeView::Answered(Facts::Canary(CanaryFacts::ReadOnly(_))));
             // Read-only only if all members say so; otherwise one that should take writes does not.
-            let then = match case.views_of(members_there).all(read_only) {
-                true => Standing::ReadOnly,
-                false => Standing::NoQuorum,
+            let then = if case.views_of(members_there).all(read_only) {
+                Standing::ReadOnly
+            } else {
+                Standing::NoQuorum
             };
             let since = *past.cut_off.entry(region).or_insert(case.now);
             case.in_time(case.now.since(since), why.clone(), then)
@@ -106,9 +107,10 @@ fn region_standing(
             let absent = Absent::count(case.views_of(members_there));
             let error = first_error(case.views_of(members_there)).unwrap_or("no answer");
             let description = format!("{error}{}", absent.bracketed());
-            match absent.silent == members_there.len() {
-                true => (Standing::Unreachable, description),
-                false => (Standing::Unknown, description),
+            if absent.silent == members_there.len() {
+                (Standing::Unreachable, description)
+            } else {
+                (Standing::Unknown, description)
             }
         }
     }

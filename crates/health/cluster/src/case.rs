@@ -74,12 +74,11 @@ impl<'a> Case<'a> {
         description: String,
         then: Standing,
     ) -> (Standing, String) {
-        match lasting <= self.cluster.time_to_truth {
-            true => {
-                self.waits_for(self.now + (self.cluster.time_to_truth - lasting));
-                (Standing::Electing, format!("{description}, for {}", rounded_span(lasting)))
-            }
-            false => (then, description),
+        if lasting <= self.cluster.time_to_truth {
+            self.waits_for(self.now + (self.cluster.time_to_truth - lasting));
+            (Standing::Electing, format!("{description}, for {}", rounded_span(lasting)))
+        } else {
+            (then, description)
         }
     }
 }

@@ -32,10 +32,13 @@ impl NodeView {
                 (Some(_), false) => "joining",
                 (Some(_), true) => "inside",
             },
-            Self::Answered(Facts::Sentinel(facts)) => match facts.reaches {
-                true => "reaches a majority",
-                false => "cut off",
-            },
+            Self::Answered(Facts::Sentinel(facts)) => {
+                if facts.reaches {
+                    "reaches a majority"
+                } else {
+                    "cut off"
+                }
+            }
             Self::Answered(Facts::Redis(facts)) => match (facts.loading, facts.master) {
                 (true, _) => "loading",
                 (false, true) => "master",

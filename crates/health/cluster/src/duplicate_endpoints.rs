@@ -134,7 +134,8 @@ mod tests {
                 region: RegionId(n),
                 endpoint: Endpoint::Http(format!("http://m{n}:1").parse().unwrap()),
             });
-            let (cluster, group) = (bench::cluster(kind), bench::group(members, false));
+            let cluster = bench::cluster(kind);
+            let group = bench::group(members, false);
             Self { cluster, group, memory: Memory::default(), now: Mono(100 * SECOND) }
         }
 
@@ -226,7 +227,8 @@ mod tests {
         let mut bench = Bench::new(ClusterKind::Postgres(options), 3);
         let writes = |writer: char| {
             move |server: char| {
-                let (standby, started) = (server != writer, u64::from(server));
+                let standby = server != writer;
+                let started = u64::from(server);
                 let facts = DatabaseFacts { system: 7, started, standby, ..DatabaseFacts::default() };
                 Facts::Database(DatabaseFacts { streaming: true, timeline: 1, ..facts })
             }

@@ -56,7 +56,8 @@ impl GtidSet {
         let mut domains: BTreeMap<u32, BTreeMap<u32, u64>> = BTreeMap::new();
         for part in parts(text) {
             let mut fields = part.splitn(3, '-');
-            let (domain, server) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
+            let domain = fields.next()?.parse().ok()?;
+            let server = fields.next()?.parse().ok()?;
             let number: u64 = fields.next()?.parse().ok()?;
             let last = domains.entry(domain).or_default().entry(server).or_default();
             *last = number.max(*last);
@@ -187,10 +188,12 @@ fn join(intervals: &mut Vec<Interval>) {
 
 /// How many numbers lie in both.
 fn common(one: &[Interval], other: &[Interval]) -> u64 {
-    let (mut one, mut other) = (one.iter().peekable(), other.iter().peekable());
+    let mut one = one.iter().peekable();
+    let mut other = other.iter().peekable();
     let mut both = 0;
     while let (Some((first, last)), Some((others_first, others_last))) = (one.peek(), other.peek()) {
-        let (from, to) = (first.max(others_first), last.min(others_last));
+        let from = first.max(others_first);
+        let to = last.min(others_last);
         both += to.saturating_add(1).saturating_sub(*from);
         // The one that ends first has nothing more in common with the rest of the other.
         let _ = if last < others_last { one.next() } else { other.next() };
@@ -204,9 +207,8 @@ impl fmt::Display for GtidSet {
         let each: Vec<String> = match self {
             Self::Mysql(series) => {
                 let each = series.iter().map(|(name, intervals)| {
-                    let intervals = intervals.iter().map(|(first, last)| match first == last {
-                        true => format!(":{first}"),
-                        false => format!(":{first}-{last}"),
+                    let intervals = intervals.iter().map(|(first, last)| {
+                        if first == last { format!(":{first}") } else { format!(":{first}-{last}") }
                     });
                     format!("{name}{}", intervals.collect::<String>())
                 });
@@ -266,7 +268,8 @@ mod tests {
 
     #[test]
     fn a_mysql_server_lacks_what_lies_in_no_interval_of_its_own() {
-        let (one, other) = (mysql("A:1-100,B:1-5"), mysql("A:1-90:95-105"));
+        let one = mysql("A:1-100,B:1-5");
+        let other = mysql("A:1-90:95-105");
         assert_eq!((one.lacks(&other), other.lacks(&one), one.lacks(&one)), (5, 4 + 5, 0));
         assert_eq!(one.clone().and(other.clone()), mysql("A:1-105,B:1-5"));
     }
@@ -284,10 +287,12 @@ mod tests {
     #[test]
     fn a_mariadb_server_lacks_what_comes_after_the_last_common_transaction() {
         // Server 2 was promoted past server 1, which had five transactions more.
-        let (old, new) = (mariadb("0-1-105"), mariadb("0-1-100,0-2-120"));
+        let old = mariadb("0-1-105");
+        let new = mariadb("0-1-100,0-2-120");
         assert_eq!((new.lacks(&old), old.lacks(&new)), (5, 20));
         // Server 1 has the role again, and server 2 follows.
-        let (writer, standby) = (mariadb("0-1-150,0-2-120"), mariadb("0-1-140,0-2-120"));
+        let writer = mariadb("0-1-150,0-2-120");
+        let standby = mariadb("0-1-140,0-2-120");
         assert_eq!((standby.lacks(&writer), writer.lacks(&standby)), (10, 0));
         // A standby that began from a copy never saw the transactions before it, but has what they did.
         let copy = mariadb("0-1-150");
@@ -306,7 +311,8 @@ mod tests {
         #[test]
         fn sets_of_mysql_are_sets(one: BTreeSet<u8>, other: BTreeSet<u8>) {
             let wide = |set: BTreeSet<u8>| set.into_iter().map(|n| u64::from(n) + 1).collect::<BTreeSet<u64>>();
-            let (one, other) = (wide(one), wide(other));
+            let one = wide(one);
+            let other = wide(other);
             prop_assert_eq!(of(&one).lacks(&of(&other)), other.difference(&one).count() as u64);
             prop_assert_eq!(of(&one).and(of(&other)), of(&one.union(&other).copied().collect()));
             prop_assert_eq!(of(&one).count(), one.len() as u64);
@@ -334,7 +340,8 @@ mod tests {
                 }
                 GtidSet::Mariadb(BTreeMap::from([(0, last)]))
             };
-            let (one, other) = (gone_on(8, ours), gone_on(9, theirs));
+            let one = gone_on(8, ours);
+            let other = gone_on(9, theirs);
             prop_assert_eq!((one.lacks(&other), other.lacks(&one)), (theirs, ours));
         }
 

@@ -62,7 +62,8 @@ impl LagHistory {
                     *self = Self::default();
                     return standing;
                 }
-                let (lasting, needed) = (rounded_span(lasting), rounded_span(bound.lasting));
+                let lasting = rounded_span(lasting);
+                let needed = rounded_span(bound.lasting);
                 Finding::Hold(format!("{lag} behind, within {} for {lasting} of {needed}", bound.max))
             }
         }
@@ -153,7 +154,8 @@ mod tests {
 
     #[test]
     fn passes_only_after_it_was_within_the_bound_for_the_time() {
-        let (near, far) = (Some(100), Some(101));
+        let near = Some(100);
+        let far = Some(101);
         assert_eq!(
             run(&[('p', near), ('p', far), ('p', near), ('p', near), ('p', near), ('p', near)]),
             "pfhhhp"

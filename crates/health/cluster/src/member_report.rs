@@ -27,14 +27,17 @@ pub(super) fn record_round(case: &Case<'_>, members: &mut Vec<MemberHistory>) {
     for (history, view) in members.iter_mut().zip(&case.round.views) {
         let NodeView::Answered(facts) = view else { continue };
         let log = facts.log();
-        let (leader, position) = (log.leader.filter(|leader| !leader.is_empty()), known(log.position));
+        let leader = log.leader.filter(|leader| !leader.is_empty());
+        let position = known(log.position);
         if history.position.is_some() && position > history.position {
             history.grew = Some(case.now);
         }
         if history.leader.as_deref() != leader {
             history.leader = leader.map(str::to_owned);
         }
-        (history.answered, history.term, history.position) = (Some(case.now), known(log.term), position);
+        history.answered = Some(case.now);
+        history.term = known(log.term);
+        history.position = position;
     }
 }
 
@@ -78,7 +81,8 @@ mod tests {
         let group = bench::group(members, true);
         let mut members = Vec::new();
         let mut report = |second: u32, views: [NodeView; 2]| {
-            let (group_id, took) = (GroupId(0), Duration::ZERO);
+            let group_id = GroupId(0);
+            let took = Duration::ZERO;
             let round = Round { took, ..Round::of(group_id, views.into()) };
             let now = Mono(SECOND * (100 + second));
             let case =
@@ -87,7 +91,8 @@ mod tests {
             super::reports(&case, &members)
         };
         let at = |index| {
-            let (leader, term) = (Some("a\u{1b}[2J".to_owned()), 7);
+            let leader = Some("a\u{1b}[2J".to_owned());
+            let term = 7;
             NodeView::Answered(Facts::Raft(RaftFacts { leader, term, index, ..RaftFacts::default() }))
         };
         let reports = report(0, [at(50), NodeView::Silent("no answer".into())]);

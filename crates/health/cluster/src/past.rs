@@ -72,12 +72,10 @@ impl Past {
     /// Standing of a group in which too many members refuse connections for a quorum. It is lost, or unknown if it
     /// was never seen with a quorum, since its address may be wrong.
     pub(super) fn refused(&self, description: String) -> (Standing, String) {
-        match self.seen_well {
-            true => (Standing::NoQuorum, description),
-            false => (
-                Standing::Unknown,
-                format!("{description}; it was never seen working: is the address right?"),
-            ),
+        if self.seen_well {
+            (Standing::NoQuorum, description)
+        } else {
+            (Standing::Unknown, format!("{description}; it was never seen working: is the address right?"))
         }
     }
 

@@ -132,7 +132,10 @@ impl Ring {
             if left == 0 {
                 break;
             }
-            let Some(host) = self.hosts.get(&id).filter(|_| !hosts.contains(&id)) else { continue };
+            let Some(host) = self.hosts.get(&id) else { continue };
+            if hosts.contains(&id) {
+                continue;
+            }
             let Some(wanted) = wanted.get_mut(host.datacenter.as_str()).filter(|wanted| wanted.left > 0)
             else {
                 continue;
@@ -168,7 +171,8 @@ mod tests {
 
     fn ring(hosts: &[(HostId, &str, &str, &[i128])]) -> Ring {
         let host = |(id, datacenter, rack, tokens): &(HostId, &str, &str, &[i128])| {
-            let (datacenter, rack) = ((*datacenter).to_owned(), (*rack).to_owned());
+            let datacenter = (*datacenter).to_owned();
+            let rack = (*rack).to_owned();
             (*id, RingHost { datacenter, rack, tokens: tokens.to_vec() })
         };
         Ring { hosts: hosts.iter().map(host).collect(), keyspaces: BTreeMap::new() }

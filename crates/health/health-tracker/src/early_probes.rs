@@ -32,7 +32,8 @@ impl HealthTracker {
     /// Schedules an early round of a group: soon if it has changed or a few more rounds would settle its verdict, and
     /// exactly when its time to truth expires.
     pub(super) fn unsettled(&mut self, config: &Config, round: &Round, judgement: &Judgement, now: Mono) {
-        let (state, group) = (&self.groups[round.group], &config.groups[round.group]);
+        let state = &self.groups[round.group];
+        let group = &config.groups[round.group];
         let of_group = |kind: &CheckKind| matches!(kind, CheckKind::Cluster(of) if *of == group.cluster);
         let checks = config.checks.iter().filter(|(_, check)| {
             of_group(&check.kind) && group.inside.is_none_or(|inside| check.region == Some(inside))

@@ -56,7 +56,8 @@ impl HealthTracker {
         };
         // In a rolling restart, the previous server is back although its check still fails. Those checks get the time
         // to pass first, or the layer would fail with a working server in it.
-        let (mut suspects, failed) = (having(suspects, Verdict::Pass), having(alternatives, Verdict::Fail));
+        let mut suspects = having(suspects, Verdict::Pass);
+        let failed = having(alternatives, Verdict::Fail);
         let schedule = |check: &CheckId| config.checks[*check].schedule;
         let delay = failed.iter().map(schedule).map(|of| of.rising() * of.rise).max().unwrap_or_default();
         suspects.retain(|check| delay < schedule(check).interval);

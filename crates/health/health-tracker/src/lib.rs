@@ -136,9 +136,10 @@ impl GroupState {
     /// Starts from the endpoints under which an earlier process has seen the group work. If they have changed, the new
     /// ones may be mistyped, so the group starts without history.
     fn restored(group: &Group, well: Option<Vec<String>>) -> Self {
-        match well.is_some_and(|well| well == endpoints(group)) {
-            true => Self { memory: Memory::well(), kept: true, ..Self::default() },
-            false => Self::default(),
+        if well.is_some_and(|well| well == endpoints(group)) {
+            Self { memory: Memory::well(), kept: true, ..Self::default() }
+        } else {
+            Self::default()
         }
     }
 
@@ -269,7 +270,8 @@ impl HealthTracker {
                 continue;
             }
             for id in &config.clusters[*cluster].groups {
-                let (group, state) = (&config.groups[*id], &mut self.groups[*id]);
+                let group = &config.groups[*id];
+                let state = &mut self.groups[*id];
                 if state.judgement.is_none() && group.members.iter().any(|member| member.region == region) {
                     state.memory.resume_loss(region, self.checks[check].loss_proofs());
                 }
@@ -363,7 +365,8 @@ impl HealthTracker {
         self.dates.observe(now);
         let check = sample.check;
         let fails_by_date = sample.dated && matches!(sample.finding, Finding::Fail(_));
-        let undated = self.dates.doubt().filter(|_| fails_by_date).map(|why| {
+        let doubt = if fails_by_date { self.dates.doubt() } else { None };
+        let undated = doubt.map(|why| {
             let description = format!("{}; {why}", sample.finding.describe());
             Sample { finding: Finding::Unknown(description), ..sample.clone() }
         });
@@ -505,9 +508,10 @@ impl HealthTracker {
                 && matches!(proof.result, LinearizableResult::Unmeasured(_))
         });
         state.unproven_since = unproven.map(|proof| state.unproven_since.unwrap_or(proof.at));
-        match judgement.verdict.is_measured() {
-            true => state.unknown_since = None,
-            false => drop(state.unknown_since.get_or_insert(now.mono)),
+        if judgement.verdict.is_measured() {
+            state.unknown_since = None;
+        } else {
+            state.unknown_since.get_or_insert(now.mono);
         }
         // If a group across regions is lost as a whole, no single region is to blame. It is not lost as long as it
         // works in some region, which can take over. If one region is lost and nothing is known of the others, that
@@ -539,11 +543,12 @@ impl HealthTracker {
                     (*standing, reason.as_str())
                 });
             let bounded = spec.layer == Layer::Replication && reports_lag(group, round, region);
-            let lag = cluster.lag.filter(|_| bounded);
+            let lag = if bounded { cluster.lag } else { None };
             let lag = lag.map(|bound| (bound, self.groups[round.group].lags.get(&region).copied()));
             let state = &mut self.checks[check];
             state.set_loss_proofs(self.groups[round.group].memory.loss_proofs(region));
-            let (from, bearing) = (state.verdict(), state.bearing());
+            let from = state.verdict();
+            let bearing = state.bearing();
             state.standing(standing, reason, silent_means, loss, lag, now.mono);
             self.revision += u64::from(state.bearing() != bearing);
             self.sampled.insert(check);
@@ -562,7 +567,8 @@ impl HealthTracker {
 
     /// The evidence behind the newest judgement of a group, with each voter's answer.
     pub fn evidence(&self, config: &Config, id: GroupId) -> Option<Evidence> {
-        let (state, group) = (&self.groups[id], &config.groups[id]);
+        let state = &self.groups[id];
+        let group = &config.groups[id];
         let (judgement, at) = state.judgement.as_ref()?;
         let cluster = &config.clusters[group.cluster];
         let told =
@@ -573,7 +579,8 @@ impl HealthTracker {
     /// Assesses every region with new results, and the services that have layers of their own there. Returns the
     /// changes.
     pub fn turns(&mut self, config: &Config, now: Now) -> Turns {
-        let (stale, sampled) = (std::mem::take(&mut self.stale), std::mem::take(&mut self.sampled));
+        let stale = std::mem::take(&mut self.stale);
+        let sampled = std::mem::take(&mut self.sampled);
         self.news = false;
         let mut turns = Turns {
             pools: self.assess_pools(config, &sampled),
@@ -656,13 +663,12 @@ impl HealthTracker {
     fn turns_in(&self, layers: &Layers, state: &RegionState) -> Duration {
         let verdict = |check: CheckId| self.checks[check].verdict();
         let span = |check: CheckId| self.checks[check].window().could_change_in();
-        match state.known_health().is_none_or(|health| !health.is_bad()) {
+        if state.known_health().is_none_or(|health| !health.is_bad()) {
             // While the region serves, any layer can break it; otherwise all its broken layers must pass again.
-            true => layers.values().map(|layer| breaks_in(layer, verdict, span)).min(),
-            false => {
-                let recovery_times = layers.values().map(|layer| recovers_in(layer, verdict, span));
-                recovery_times.filter(|span| !span.is_zero()).max()
-            }
+            layers.values().map(|layer| breaks_in(layer, verdict, span)).min()
+        } else {
+            let recovery_times = layers.values().map(|layer| recovers_in(layer, verdict, span));
+            recovery_times.filter(|span| !span.is_zero()).max()
         }
         .unwrap_or(Duration::MAX)
     }
@@ -675,9 +681,10 @@ fn has_any(layers: &Layers, checks: &IdSet<CheckId>) -> bool {
 /// Whether another doubtful failure of a check changes nothing: the check is known to fail, or counts as not
 /// measured as long as the site is blind.
 fn is_settled(check: &CheckState, blind: bool) -> bool {
-    match blind {
-        true => check.verdict() == Verdict::Unknown,
-        false => check.verdict() == Verdict::Fail && !check.window().may_change_soon(),
+    if blind {
+        check.verdict() == Verdict::Unknown
+    } else {
+        check.verdict() == Verdict::Fail && !check.window().may_change_soon()
     }
 }
 

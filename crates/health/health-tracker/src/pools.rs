@@ -71,9 +71,12 @@ impl HealthTracker {
     /// The addresses of a pool that have changed, and how many pass now.
     pub fn describe_pool_change(&self, config: &Config, id: PoolId, changed: &[PoolMember]) -> String {
         let failed = &self.pools[id].failed;
-        let each = changed.iter().map(|PoolMember { address, check, .. }| match failed.contains(address) {
-            true => format!("{address} has failed ({})", self.checks[*check].reason()),
-            false => format!("{address} has recovered"),
+        let each = changed.iter().map(|PoolMember { address, check, .. }| {
+            if failed.contains(address) {
+                format!("{address} has failed ({})", self.checks[*check].reason())
+            } else {
+                format!("{address} has recovered")
+            }
         });
         let all = config.pools[id].members.len();
         format!(

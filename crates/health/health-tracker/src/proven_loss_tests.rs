@@ -48,7 +48,8 @@ impl Site {
         for _ in 0..60 {
             self.now = self.now.after(Duration::from_secs(1));
             self.turn += 1;
-            let (at, member) = (self.now.mono, self.turn % nodes);
+            let at = self.now.mono;
+            let member = self.turn % nodes;
             let linearizable = result.clone().map(|result| Linearizable { at, member, result });
             let round = Round { linearizable, ..Round::of(GroupId(0), vec![live.clone(); nodes]) };
             self.tracker.round(&self.config, &round, WriterClues::default(), self.now);

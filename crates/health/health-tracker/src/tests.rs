@@ -20,7 +20,8 @@ fn config() -> Config {
 fn skipped_assessments_change_nothing() {
     let config = config();
     let mut rng = fastrand::Rng::with_seed(11);
-    let (mut quiet, mut loud) = (0, 0);
+    let mut quiet = 0;
+    let mut loud = 0;
     for _ in 0..200 {
         let mut senses = HealthTracker::new(&config, |_| None, |_| None, |_| None);
         let mut now = Now { mono: Mono::default(), wall: pointsman_base::Timestamp::UNIX_EPOCH };
@@ -165,9 +166,10 @@ fn a_failed_canary_program_counts_only_while_another_region_responds() {
             let now =
                 Now { mono: Mono(Duration::from_secs(second)), wall: pointsman_base::Timestamp::UNIX_EPOCH };
             let well = second < 130;
-            let (heard, finding) = match well || answers(second) {
-                true => (true, Finding::Pass("connected".to_owned())),
-                false => (false, Finding::Fail("no answer".to_owned())),
+            let (heard, finding) = if well || answers(second) {
+                (true, Finding::Pass("connected".to_owned()))
+            } else {
+                (false, Finding::Fail("no answer".to_owned()))
             };
             senses.sample(
                 &Sample { check: tcp, finding, heard, dated: false, replied: false, took: Duration::ZERO },
@@ -289,17 +291,19 @@ fn a_dead_region_of_many_checks_leaves_in_time_and_costs_little() {
         for step in 0..ENDS {
             now = now.after(STEP);
             let mut hear = |check: CheckId, heard: bool| {
-                let (finding, took) = match heard {
-                    true => (Finding::Pass("connected".to_owned()), Duration::ZERO),
-                    false => (Finding::Fail("no answer".to_owned()), STEP * TIMEOUT as u32),
+                let (finding, took) = if heard {
+                    (Finding::Pass("connected".to_owned()), Duration::ZERO)
+                } else {
+                    (Finding::Fail("no answer".to_owned()), STEP * TIMEOUT as u32)
                 };
                 senses.sample(&Sample { check, finding, heard, dated: false, replied: false, took }, now);
             };
             for region in 0..2 {
                 let check = CheckId((region * CHECKS + step % CHECKS) as u32);
-                match is_dead(region, step) || (region == 1 && rng.u32(0..100) < 2) {
-                    true => late.push_back((step + TIMEOUT, check)),
-                    false => hear(check, true),
+                if is_dead(region, step) || (region == 1 && rng.u32(0..100) < 2) {
+                    late.push_back((step + TIMEOUT, check));
+                } else {
+                    hear(check, true);
                 }
             }
             while late.front().is_some_and(|(at, _)| *at == step)
@@ -355,7 +359,8 @@ fn rounds_with_frozen_majority(names_leader_for: Duration) -> Vec<Duration> {
     let around = Environment { directory: "/".into(), state: None, runtime: None, processors: 1, site: None };
     let config = parse(&pointsman_base::SourceText::new("c.yaml", text), &around).expect("valid").0;
     let mut senses = HealthTracker::new(&config, |_| None, |_| None, |_| None);
-    let (second, mut starts) = (Duration::from_secs(1), vec![Duration::ZERO]);
+    let second = Duration::from_secs(1);
+    let mut starts = vec![Duration::ZERO];
     loop {
         let start = starts[starts.len() - 1];
         let leader = (start < names_leader_for).then(|| "2".to_owned());
@@ -401,7 +406,8 @@ fn a_retry_waits_for_a_recovering_alternative_within_the_detection_bound() {
     let mut senses = HealthTracker::new(&config, |_| None, |_| None, |_| None);
     let at = |millis| Mono(Duration::from_millis(millis));
     let see = |senses: &mut HealthTracker, check, finding: fn(String) -> Finding, millis| {
-        let (check, finding) = (CheckId(check), finding(String::new()));
+        let check = CheckId(check);
+        let finding = finding(String::new());
         let sample =
             Sample { check, finding, heard: true, dated: false, replied: false, took: Duration::ZERO };
         senses.sample(&sample, Now { mono: at(millis), wall: pointsman_base::Timestamp::UNIX_EPOCH });

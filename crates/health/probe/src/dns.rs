@@ -85,8 +85,5 @@ fn describe_records(rtype: RecordType, records: &[Vec<u8>]) -> String {
     if records.len() > SHOWN_RECORDS_MAX {
         shown.push(format!("{} more", records.len() - SHOWN_RECORDS_MAX));
     }
-    match shown.is_empty() {
-        true => format!("no {rtype} record"),
-        false => format!("{rtype} {}", shown.join(", ")),
-    }
+    if shown.is_empty() { format!("no {rtype} record") } else { format!("{rtype} {}", shown.join(", ")) }
 }

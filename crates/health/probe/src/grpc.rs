@@ -41,7 +41,8 @@ async fn ask(net: &Net, check: &GrpcCheck, contact: &mut Contact) -> Result<Find
     let request = Request { connect: check.connect.as_ref(), ..call };
     let exchange = whole_exchange(contact, net, request).await?;
     contact.note("answer", || {
-        let (status, answer) = (grpc::status(&exchange), &exchange.answer);
+        let status = grpc::status(&exchange);
+        let answer = &exchange.answer;
         let status = status.map_or("none".to_owned(), |(status, _)| status.to_string());
         format!("status {}, grpc-status {status}, {} bytes", answer.status, answer.body.len())
     });
@@ -85,14 +86,13 @@ fn judge(check: &GrpcCheck, exchange: &Exchange, contact: &Contact) -> Finding {
         "" => String::new(),
         message => format!(": {}", shown(message.as_bytes())),
     };
-    let service = match check.service.is_empty() {
-        true => "the server".to_owned(),
-        false => format!("`{}`", check.service),
-    };
+    let service =
+        if check.service.is_empty() { "the server".to_owned() } else { format!("`{}`", check.service) };
     match status {
         code::OK => match serving(&answer.body) {
             Some(1) => {
-                let (took, phases) = (show(contact.took()), contact.phases.describe());
+                let took = show(contact.took());
+                let phases = contact.phases.describe();
                 Finding::Pass(format!("{service} is SERVING in {took} ({phases})"))
             }
             Some(2) => Finding::Fail(format!("{service} is NOT_SERVING")),

@@ -102,7 +102,8 @@ impl Habits {
         self.credit = (self.credit + earned).min(EXTRAS_MAX * PROBES_PER_EXTRA);
         if !passed {
             // The server may come back with fewer workers.
-            (self.has_room, self.has_failed) = (false, true);
+            self.has_room = false;
+            self.has_failed = true;
         }
         self.pause = self.pause.saturating_sub(1);
         self.stream_pause = self.stream_pause.saturating_sub(1);
@@ -111,7 +112,8 @@ impl Habits {
 
     /// Records that a probe passed promptly while a connection of this age was still held.
     pub(super) fn passed_while_holding(&mut self, age: Duration) {
-        (self.has_room, self.prompt) = (true, (self.prompt + 1) % PAUSE_HALVES);
+        self.has_room = true;
+        self.prompt = (self.prompt + 1) % PAUSE_HALVES;
         if self.prompt == 0 {
             self.next_pause = (self.next_pause / 2).max(*PAUSE.start());
         }
@@ -130,7 +132,9 @@ impl Habits {
 
     /// Records that the server failed the test or was slow while a connection was held, or that its answers are too long to finish.
     pub(super) fn back_off(&mut self) {
-        (self.has_room, self.prompt, self.pause) = (false, 0, self.next_pause);
+        self.has_room = false;
+        self.prompt = 0;
+        self.pause = self.next_pause;
         self.next_pause = (self.next_pause * 2).min(*PAUSE.end());
     }
 
@@ -141,7 +145,7 @@ impl Habits {
 
     /// Records that the server closed a connection of this age.
     pub(super) fn closed(&mut self, age: Duration) -> Closure {
-        let usual = self.closes.iter().min().filter(|_| self.closes.len() >= 2);
+        let usual = if self.closes.len() >= 2 { self.closes.iter().min() } else { None };
         let is_usual = usual.is_some_and(|usual| age + IDLE_TOLERANCE >= *usual - *usual / 10);
         if self.closes.len() == CLOSES_MAX {
             self.closes.remove(0);
@@ -183,7 +187,8 @@ mod tests {
     #[test]
     fn a_healthy_server_gets_a_tenth_more_requests_whatever_it_does() {
         for seed in 0..300 {
-            let (mut rng, mut habits) = (fastrand::Rng::with_seed(seed), Habits::default());
+            let mut rng = fastrand::Rng::with_seed(seed);
+            let mut habits = Habits::default();
             let [closes, crowded, streams] = [(); 3].map(|()| rng.f64());
             let mut extra = 0;
             for regular in 1..=1000 {
@@ -198,9 +203,9 @@ mod tests {
                     assert!(!habits.probed(true));
                 }
                 if rng.f64() < crowded {
-                    habits.back_off()
+                    habits.back_off();
                 } else {
-                    habits.passed_while_holding(SECOND * 5)
+                    habits.passed_while_holding(SECOND * 5);
                 }
                 assert!(extra <= EXTRAS_MAX + regular / 10, "seed {seed}: {extra} after {regular}");
             }

@@ -140,7 +140,8 @@ struct State {
 impl State {
     /// Closes all connections. An open stream would delay a graceful shutdown of the server.
     fn release(&mut self) {
-        (self.held, self.stream) = (None, None);
+        self.held = None;
+        self.stream = None;
     }
 }
 
@@ -189,10 +190,13 @@ impl Server {
             Some(outcome) => outcome,
             None => probing.await,
         };
-        let (passed, took) = (outcome.passed(), Clock.mono().since(started));
+        let passed = outcome.passed();
+        let took = Clock.mono().since(started);
 
         let mut state = lock(&self.state);
-        if let Some(held) = state.held.take().filter(|_| passed) {
+        if let Some(held) = state.held.take()
+            && passed
+        {
             state.habits.passed_while_holding(Clock.mono().since(held.since));
         }
         if was_delayed && passed {
@@ -207,7 +211,7 @@ impl Server {
         if holds && passed && offered.is_none() {
             state.habits.declined();
         }
-        let held = offered.filter(|_| passed && !was_delayed && took < self.timeout / 4);
+        let held = if passed && !was_delayed && took < self.timeout / 4 { offered } else { None };
         state.owner = held.is_some().then_some(target);
         state.held = held.and_then(|held| {
             // Boxed, so that a held connection does not reserve the memory of a probe.

@@ -127,9 +127,10 @@ fn next(hop: &Hop<'_>, answer: &Answer) -> Result<Hop<'static>, String> {
         _ => hop.method != Method::POST,
     };
     let url = Cow::Owned(url);
-    Ok(match keeps {
-        true => Hop { url, method: hop.method.clone(), body: hop.body.clone() },
-        false => Hop { url, method: Method::GET, body: Bytes::new() },
+    Ok(if keeps {
+        Hop { url, method: hop.method.clone(), body: hop.body.clone() }
+    } else {
+        Hop { url, method: Method::GET, body: Bytes::new() }
     })
 }
 
@@ -143,7 +144,7 @@ async fn forbidden_redirect(
     next: &Url,
     contact: &Contact,
 ) -> Option<String> {
-    let pinned = check.connect.as_ref().filter(|_| hop.url.origin() == check.url.origin());
+    let pinned = if hop.url.origin() == check.url.origin() { check.connect.as_ref() } else { None };
     let from = pinned.cloned().or_else(|| authority(&hop.url))?;
     let to = authority(next)?;
     // If the name does not resolve, the redirect cannot be followed anyway.
@@ -187,14 +188,17 @@ const METADATA: Ipv6Addr = Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254);
 async fn ask(net: &Net, check: &HttpCheck, hop: &Hop<'_>, contact: &mut Contact) -> Result<Answer, Failure> {
     let same_origin = *hop.url == check.url || hop.url.origin() == check.url.origin();
     // Our client certificate is not shown to other origins.
-    let trust = TrustFiles { ca: check.ca.clone(), identity: check.identity.clone().filter(|_| same_origin) };
+    let trust = TrustFiles {
+        ca: check.ca.clone(),
+        identity: if same_origin { check.identity.clone() } else { None },
+    };
     let headers = headers(check, contact, same_origin).await?;
     contact.note("request", || format!("{} {}", hop.method, hop.url));
     let request = Request {
         version: check.version,
         headers,
         body: hop.body.clone(),
-        connect: check.connect.as_ref().filter(|_| same_origin),
+        connect: if same_origin { check.connect.as_ref() } else { None },
         body_bytes_max: if check.reads_body() { check.body_bytes_max } else { 0 },
         ..Request::new(hop.method.clone(), &hop.url, &trust)
     };
@@ -202,7 +206,8 @@ async fn ask(net: &Net, check: &HttpCheck, hop: &Hop<'_>, contact: &mut Contact)
     contact.note("answer", || format!("{version:?}, status {}", answer.status));
     if !answer.body.is_empty() {
         contact.note("body", || {
-            let (length, cut) = (answer.body.len(), if answer.cut { " and more" } else { "" });
+            let length = answer.body.len();
+            let cut = if answer.cut { " and more" } else { "" };
             format!("{length} bytes{cut}: {}", shown(&answer.body))
         });
     }
@@ -264,7 +269,8 @@ fn is_from_application(check: &HttpCheck, answer: &Answer) -> bool {
 fn judge(check: &HttpCheck, answer: &Answer, contact: &Contact) -> Finding {
     let status = answer.status.as_u16();
     if passes(check, answer.status) {
-        let (took, phases) = (show(contact.took()), contact.phases.describe());
+        let took = show(contact.took());
+        let phases = contact.phases.describe();
         return match content(check, answer) {
             Ok(()) => Finding::Pass(format!("status {status} in {took} ({phases})")),
             Err(why) => Finding::Fail(format!("status {status}, but {why}")),
@@ -282,7 +288,7 @@ fn judge(check: &HttpCheck, answer: &Answer, contact: &Contact) -> Finding {
         // The service limits our requests; it may well serve others.
         StatusCode::TOO_MANY_REQUESTS => Finding::Unknown("status 429: the target throttles us".to_owned()),
         _ => {
-            let to = answer.headers.get(LOCATION).filter(|_| answer.status.is_redirection());
+            let to = if answer.status.is_redirection() { answer.headers.get(LOCATION) } else { None };
             let to = to.map_or(String::new(), |to| format!(" (to {})", shown(to.as_bytes())));
             Finding::Fail(format!("status {status}{to}, expected {}", expected(&check.status)))
         }
@@ -302,16 +308,15 @@ fn content(check: &HttpCheck, answer: &Answer) -> Result<(), String> {
             "its body is compressed ({encoding}), although the check did not request compression"
         ));
     }
-    let within = match answer.cut {
-        true => format!(" in the first {} bytes", check.body_bytes_max),
-        false => String::new(),
-    };
+    let within =
+        if answer.cut { format!(" in the first {} bytes", check.body_bytes_max) } else { String::new() };
     if let Some(test) = &expect.body
         && !test.holds(&answer.body)
     {
-        let found = match answer.body.is_empty() {
-            true => "is empty".to_owned(),
-            false => format!("begins with `{}`", shown(&answer.body)),
+        let found = if answer.body.is_empty() {
+            "is empty".to_owned()
+        } else {
+            format!("begins with `{}`", shown(&answer.body))
         };
         return Err(format!("there is no {}{within}: the body {found}", test.shown()));
     }
@@ -350,9 +355,12 @@ fn failure_with_redirects(redirects_followed: &[String], failure: Failure) -> Fa
 fn expected(ranges: &[StatusRange]) -> String {
     let mut description: Vec<String> = ranges
         .iter()
-        .map(|range| match range.first == range.last {
-            true => range.first.to_string(),
-            false => format!("{}-{}", range.first, range.last),
+        .map(|range| {
+            if range.first == range.last {
+                range.first.to_string()
+            } else {
+                format!("{}-{}", range.first, range.last)
+            }
         })
         .collect();
     match description.pop() {

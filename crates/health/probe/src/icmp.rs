@@ -45,7 +45,8 @@ async fn ping_one(
     peer: IpAddr,
     share: Duration,
 ) -> Result<String, Failure> {
-    let (began, until) = (Clock.mono(), contact.deadline().within(share));
+    let began = Clock.mono();
+    let until = contact.deadline().within(share);
     let echo = Echo::open(peer, net.source().towards(peer)).await?;
     contact.note("open", || echo.kind().describe().to_owned());
 

@@ -35,7 +35,8 @@ async fn list(net: &Net, check: &KubernetesCheck, contact: &mut Contact) -> Resu
         whole => return Ok(nodes(&whole?)),
     }
     // The probe's deadline ends this loop if the server never does.
-    let (mut all, mut next) = (Vec::new(), String::new());
+    let mut all = Vec::new();
+    let mut next = String::new();
     loop {
         let path = format!("{path}&limit={PAGE}&continue={}", form_encoded(&next));
         let page = kubernetes::read(net, &check.cluster, &path, contact).await?;

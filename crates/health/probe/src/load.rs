@@ -19,7 +19,8 @@ pub async fn load(
 ) -> Option<(LoadSample, Contact)> {
     let load = config.regions[region].load.as_ref()?;
     let LoadSource::Prometheus(source) = &load.source else { return None };
-    let (net, mut contact) = (net.from(source.schedule.source), contact(source.schedule.timeout));
+    let net = net.from(source.schedule.source);
+    let mut contact = contact(source.schedule.timeout);
     let result = Box::pin(prometheus::load::query(&net, source, load.stale_after, &mut contact)).await;
     // The error may quote the server, so make it safe to print.
     Some((LoadSample { region, result: result.map_err(|why| legible(&why).into_owned()) }, contact))

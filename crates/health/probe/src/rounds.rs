@@ -67,7 +67,10 @@ impl Silence {
         // Probes that overlap may have met the same stall.
         match view {
             NodeView::Silent(_) if started < self.counted_at => {}
-            NodeView::Silent(_) => (self.timeouts, self.counted_at) = (self.timeouts.saturating_add(1), now),
+            NodeView::Silent(_) => {
+                self.timeouts = self.timeouts.saturating_add(1);
+                self.counted_at = now;
+            }
             _ => self.timeouts = 0,
         }
         if let NodeView::Silent(description) = view {
@@ -78,7 +81,10 @@ impl Silence {
 
     /// The view of a member that has timed out repeatedly, most recently within the last `timeout`.
     fn known(&self, now: Mono, timeout: Duration) -> Option<NodeView> {
-        let (ended, description) = self.last.as_ref().filter(|_| self.timeouts >= TIMEOUTS_MIN)?;
+        let (ended, description) = self.last.as_ref()?;
+        if (self.timeouts < TIMEOUTS_MIN) {
+            return None;
+        }
         (self.is_probed || now.since(*ended) <= timeout).then(|| NodeView::Silent(description.clone()))
     }
 }
@@ -116,10 +122,8 @@ impl LinearizableState {
     /// Picks the next member in turn among those that answer: only for a member that answers local queries does it
     /// mean something if the linearizable probe hangs.
     fn next(&mut self, members: usize) -> usize {
-        let candidates: Vec<usize> = match self.answered.is_empty() {
-            true => (0..members).collect(),
-            false => self.answered.clone(),
-        };
+        let candidates: Vec<usize> =
+            if self.answered.is_empty() { (0..members).collect() } else { self.answered.clone() };
         self.turn = *candidates.iter().find(|member| **member > self.turn).unwrap_or(&candidates[0]);
         self.turn
     }
@@ -183,7 +187,8 @@ impl Rounds {
         if !(has_witness && cluster.kind.profile().family.decides_by_majority()) {
             views.fill(None);
         }
-        let (mut awaited, mut unawaited) = (JoinSet::new(), Vec::new());
+        let mut awaited = JoinSet::new();
+        let mut unawaited = Vec::new();
         for (member, view) in self.members.iter().zip(&views) {
             match view {
                 None => drop(awaited.spawn(self.ask(member))),
@@ -209,7 +214,8 @@ impl Rounds {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         for (position, view) in unawaited.iter_mut().filter_map(|answer| answer.try_recv().ok()) {
-            (views[position], reported_at) = (Some(view), None);
+            views[position] = Some(view);
+            reported_at = None;
         }
         let views: Vec<NodeView> =
             views.into_iter().map(|view| view.unwrap_or_else(cluster::crashed)).collect();
@@ -235,7 +241,9 @@ impl Rounds {
 
     /// Probes one member.
     fn ask(&self, member: &Arc<Member>) -> impl Future<Output = (usize, NodeView)> + use<> {
-        let (member, config, id) = (Arc::clone(member), Arc::clone(&self.config), self.id);
+        let member = Arc::clone(member);
+        let config = Arc::clone(&self.config);
+        let id = self.id;
         let (cluster, group) = parts(&config, id);
         // A refusal would say that the writer is dead, but it may still serve the clients that are connected.
         let class =
@@ -243,7 +251,8 @@ impl Rounds {
         let net = self.net.clone().for_region(Some(group.members[member.position].region), class);
         let stopwatch = self.pauses.start(Clock.mono());
         async move {
-            let (position, timeout) = (member.position, parts(&config, id).0.schedule.timeout);
+            let position = member.position;
+            let timeout = parts(&config, id).0.schedule.timeout;
             let probe = |net: Net| {
                 let config = Arc::clone(&config);
                 async move {
@@ -278,7 +287,8 @@ impl Rounds {
         if std::mem::replace(&mut lock(&member.silence).is_probed, true) {
             return None;
         }
-        let (asking, member) = (self.ask(member), Arc::clone(member));
+        let asking = self.ask(member);
+        let member = Arc::clone(member);
         let (answer, answered) = oneshot::channel();
         lock(&self.background).spawn(async move {
             let _finally = Finally(|| lock(&member.silence).is_probed = false);
@@ -291,15 +301,20 @@ impl Rounds {
     /// Starts the linearizable probe, unless one is in flight.
     fn linearize(&self) {
         let Some(budget) = cluster::linearizable_budget(&parts(&self.config, self.id).0.kind) else { return };
-        let (config, id, net) = (Arc::clone(&self.config), self.id, self.net.clone());
+        let config = Arc::clone(&self.config);
+        let id = self.id;
+        let net = self.net.clone();
         let stopwatch = self.pauses.start(Clock.mono());
         self.start_linearizable(
             |state| Some(state.next(self.members.len())),
             move |member| async move {
                 let (cluster, group) = parts(&config, id);
                 let result = cluster::linearizable(&net, &cluster.kind, &group.members[member]).await;
-                let excuse =
-                    stopwatch.excuse(budget, Clock.mono()).filter(|_| result == LinearizableResult::Hung);
+                let excuse = if result == LinearizableResult::Hung {
+                    stopwatch.excuse(budget, Clock.mono())
+                } else {
+                    None
+                };
                 Some(excuse.map_or(result, LinearizableResult::Unmeasured))
             },
         );
@@ -307,7 +322,9 @@ impl Rounds {
 
     /// Starts a heartbeat, unless one is in flight or has just ended there.
     pub(super) fn send_heartbeat(&self, writer: usize) {
-        let (config, id, net) = (Arc::clone(&self.config), self.id, self.net.clone());
+        let config = Arc::clone(&self.config);
+        let id = self.id;
+        let net = self.net.clone();
         let pause = HEARTBEAT_PAUSE.min(parts(&config, id).0.schedule.interval / 2);
         let is_recent = |last: &Linearizable| last.member == writer && Clock.mono().since(last.at) < pause;
         self.start_linearizable(
@@ -334,7 +351,8 @@ impl Rounds {
         let Some(member) = (!state.under_way).then(|| choose_member(&mut state)).flatten() else { return };
         state.under_way = true;
         drop(state);
-        let (state, probe) = (Arc::clone(&self.linearizable), probe(member));
+        let state = Arc::clone(&self.linearizable);
+        let probe = probe(member);
         lock(&self.background).spawn(async move {
             let _finally = Finally(|| lock(&state).under_way = false);
             let result = probe.await;
@@ -379,7 +397,8 @@ mod tests {
         let rounds =
             Rounds::new(&Net::new(), &Pauses::default(), &Arc::new(config), GroupId(0), servers, None);
 
-        let (first, mut second) = (rounds.round(), Box::pin(rounds.round()));
+        let first = rounds.round();
+        let mut second = Box::pin(rounds.round());
         let first = tokio::join!(first, tokio::time::timeout(Duration::ZERO, &mut second)).0;
         let each = [first, second.await, rounds.round().await];
         assert_eq!(each.map(|round| round.unwrap().overlaps), [false, true, false]);
@@ -387,8 +406,10 @@ mod tests {
 
     #[test]
     fn a_member_is_known_to_be_silent_only_after_repeated_and_recent_timeouts() {
-        let (timeout, at) = (Duration::from_secs(2), |seconds| Mono(Duration::from_secs(seconds)));
-        let (mut silence, silent) = (Silence::default(), NodeView::Silent("no answer".to_owned()));
+        let timeout = Duration::from_secs(2);
+        let at = |seconds| Mono(Duration::from_secs(seconds));
+        let mut silence = Silence::default();
+        let silent = NodeView::Silent("no answer".to_owned());
         silence.record(&silent, at(0), at(2));
         silence.record(&silent, at(1), at(3));
         assert_eq!(silence.known(at(3), timeout), None, "these two overlap");

@@ -72,7 +72,8 @@ impl Probes {
     /// Applies a new configuration; unchanged targets keep their schedule. Discard the old receiver: its reports may
     /// carry ids of the old configuration.
     pub async fn replace(self, config: &Arc<Config>) -> (Self, mpsc::Receiver<ProbeReport>) {
-        let (net, inbox) = (self.net.clone(), self.inbox.clone());
+        let net = self.net.clone();
+        let inbox = self.inbox.clone();
         let carried = self.finish().await;
         Self::resume(&net, &inbox, config, carried)
     }
@@ -317,8 +318,10 @@ impl Running {
         let region = if let TargetKind::Check(id, _) = what { self.config.checks[*id].region } else { None };
         let net =
             self.net.from(schedule(&self.config, what).source).for_region(region, FailureClass::Refused);
-        let (config, reports) = (Arc::clone(&self.config), self.reports.clone());
-        let (what, timeout) = (what.clone(), *timeout);
+        let config = Arc::clone(&self.config);
+        let reports = self.reports.clone();
+        let what = what.clone();
+        let timeout = *timeout;
         let inbox = self.inbox.clone();
         let stopwatch = self.pauses.start(now);
         let task = match what {

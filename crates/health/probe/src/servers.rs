@@ -80,7 +80,8 @@ fn check_key(check: &Check) -> Option<String> {
 }
 
 fn member_key(config: &Config, group: GroupId, position: usize) -> Option<String> {
-    let (name, group) = (config.groups.name(group), &config.groups[group]);
+    let name = config.groups.name(group);
+    let group = &config.groups[group];
     let holds = config.clusters[group.cluster].schedule.holds_connection();
     holds.then(|| format!("{} in {name}", group.members[position].endpoint))
 }

@@ -28,7 +28,8 @@ pub(super) async fn probe(net: &Net, check: &TcpCheck, contact: &mut Contact) ->
             match (secured, &check.expect) {
                 (Err(failure), _) => finding(failure),
                 (Ok(_), None) => {
-                    let (took, phases) = (show(contact.took()), contact.phases.describe());
+                    let took = show(contact.took());
+                    let phases = contact.phases.describe();
                     Finding::Pass(format!("TLS established in {took} ({phases})"))
                 }
                 (Ok(stream), Some(expect)) => Box::pin(talk(check, expect, stream, contact)).await,
@@ -88,7 +89,8 @@ async fn talk(
         contact.note("hear", || format!("`{}`", shown(&chunk[..read])));
         heard.extend_from_slice(&chunk[..read.min(REPLY_BYTES_MAX - heard.len())]);
         if expect.holds(&heard) {
-            let (took, phases) = (show(contact.took()), contact.phases.describe());
+            let took = show(contact.took());
+            let phases = contact.phases.describe();
             return Finding::Pass(format!("heard {} in {took} ({phases})", expect.shown()));
         }
         if heard.len() == REPLY_BYTES_MAX {

@@ -110,7 +110,7 @@ struct Extra {
 impl Target {
     /// When the target needs attention next.
     fn next(&self) -> Option<Mono> {
-        let extra = self.extra.filter(|_| self.under_way < self.pace.at_once).map(|extra| extra.at);
+        let extra = if self.under_way < self.pace.at_once { self.extra.map(|extra| extra.at) } else { None };
         let turn = (self.under_way == 0).then_some(self.due);
         extra.into_iter().chain(turn).min()
     }
@@ -227,7 +227,8 @@ impl Timetable {
                     ProbeCause::Retry => &mut self.retries,
                     ProbeCause::Recovery | ProbeCause::Hint => &mut self.hinted,
                 };
-                (extra.at, extra.placed) = (extras.place(now), true);
+                extra.at = extras.place(now);
+                extra.placed = true;
                 if extra.at > now {
                     self.plan(slot);
                     continue;
@@ -290,9 +291,10 @@ impl Timetable {
         target.extra = target.extra.filter(|extra| extra.asked);
         if target.under_way == 0 {
             let Pace { interval, jitter, .. } = target.pace;
-            let shortest = match target.settled {
-                true => interval.saturating_sub(jitter),
-                false => interval.mul_f64(FIRST_GAP_MIN),
+            let shortest = if target.settled {
+                interval.saturating_sub(jitter)
+            } else {
+                interval.mul_f64(FIRST_GAP_MIN)
             };
             target.settled = true;
             let gap = shortest + interval.saturating_sub(shortest).mul_f64(rng.f64());
@@ -329,7 +331,9 @@ mod tests {
 
     /// Runs a timetable on virtual time; returns the start of each probe.
     fn run(table: &mut Timetable, from: Mono, until: Mono, takes: Duration) -> Vec<(Mono, Slot)> {
-        let (mut starts, mut now, mut rng) = (Vec::new(), from, rng());
+        let mut starts = Vec::new();
+        let mut now = from;
+        let mut rng = rng();
         while let Some(due) = table.next_due().filter(|due| *due < until) {
             now = now.max(due);
             let taken: Vec<Slot> = std::iter::from_fn(|| table.take_due(now)).collect();
@@ -447,7 +451,8 @@ mod tests {
 
     #[test]
     fn an_unanswered_probe_starts_a_second_one() {
-        let (mut table, mut rng) = (eager(), rng());
+        let mut table = eager();
+        let mut rng = rng();
         let at = |tenths: u32| Mono(SECOND * tenths / 10);
         assert_eq!(table.take_due(at(10)), Some(0));
         assert_eq!(table.next_due(), None, "nobody knows whether it ever answers");
@@ -472,7 +477,8 @@ mod tests {
 
     #[test]
     fn the_second_probe_starts_sooner_for_a_target_that_is_always_fast() {
-        let (mut table, mut rng) = (eager(), rng());
+        let mut table = eager();
+        let mut rng = rng();
         table.targets[0].pace.retry = SECOND * 3 / 10;
         // Returns when the second probe would have started, and lets the first one be answered.
         let mut probe = |took: Duration| {
@@ -490,10 +496,9 @@ mod tests {
         assert_eq!(probe(SECOND / 100), Some(SECOND * 8 / 10));
         let mut random = fastrand::Rng::with_seed(1);
         for slow_share in [0.02, 0.1, 0.2, 0.5] {
-            let doubled = (0..2000).filter(|_| {
-                let took = if random.f64() < slow_share { SECOND * 4 / 10 } else { SECOND / 100 };
-                probe(took).is_some_and(|second| second < took)
-            });
+            let doubled = (0..2000)
+                .map(|_| if random.f64() < slow_share { SECOND * 4 / 10 } else { SECOND / 100 })
+                .filter(|&took| probe(took).is_some_and(|second| second < took));
             assert!(doubled.count() <= 200, "{slow_share}");
         }
     }
@@ -511,7 +516,8 @@ mod tests {
         let settled = Some(Phase { due: Mono(SECOND * 60), settled: true });
         let mut table =
             Timetable::new(vec![(every(SECOND * 60), settled); 5_000], Mono::default(), &mut rng());
-        let (start, retry) = (Mono(SECOND * 10), Mono(SECOND * 11));
+        let start = Mono(SECOND * 10);
+        let retry = Mono(SECOND * 11);
         (1..5_000).for_each(|slot| table.hasten(slot, start, ProbeCause::Hint));
         table.hasten(0, retry, ProbeCause::Retry);
         let starts = run(&mut table, start, start + SECOND * 2, Duration::ZERO);
@@ -520,7 +526,8 @@ mod tests {
 
     #[test]
     fn one_that_always_takes_long_is_not_probed_twice() {
-        let (mut table, mut rng) = (eager(), rng());
+        let mut table = eager();
+        let mut rng = rng();
         let slow = SECOND * 7 / 10;
         assert_eq!(table.take_due(Mono(SECOND)), Some(0));
         table.done(0, Some(slow), Mono(SECOND + slow), &mut rng);
@@ -529,7 +536,8 @@ mod tests {
 
     #[test]
     fn an_early_probe_shifts_the_schedule() {
-        let (mut table, mut rng) = (eager(), rng());
+        let mut table = eager();
+        let mut rng = rng();
         let at = |tenths: u32| Mono(SECOND * tenths / 10);
         table.hasten(0, at(20), ProbeCause::Retry);
         assert_eq!(table.next_due(), Some(at(10)), "its turn comes first");

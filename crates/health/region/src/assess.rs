@@ -134,9 +134,10 @@ impl Vote<'_> {
     /// whole may have tipped it.
     fn is_cluster_loss(self) -> bool {
         let mut losses = self.spec.deciding().filter_map(|id| self.checks[id].loss());
-        match self.spec.needs_all() {
-            true => losses.next() == Some(Loss::WholeGroup),
-            false => losses.any(|loss| loss == Loss::WholeGroup),
+        if self.spec.needs_all() {
+            losses.next() == Some(Loss::WholeGroup)
+        } else {
+            losses.any(|loss| loss == Loss::WholeGroup)
         }
     }
 

@@ -68,17 +68,18 @@ pub fn detection(config: &Config, check: CheckId) -> (Duration, Duration) {
     };
     let turn = schedule.interval.mul_f64(1.0 + JITTER);
     // From the start of one probe that fails to the start of the next.
-    let gap = |takes: Duration| match schedule.is_eager() {
-        true => (takes + schedule.falling()).min(turn),
-        false => turn,
-    };
+    let gap =
+        |takes: Duration| if schedule.is_eager() { (takes + schedule.falling()).min(turn) } else { turn };
     let falling = |takes: Duration| turn + gap(takes) * (schedule.fall - 1) + takes;
     match spec.kind {
         CheckKind::Cluster(cluster) => {
             let truth = config.clusters[cluster].time_to_truth_max();
-            let lost = |takes: Duration| match schedule.is_eager() {
-                true => turn + takes + truth.max(gap(takes)) + gap(takes) * (schedule.fall - 1),
-                false => turn + takes + truth + falling(takes),
+            let lost = |takes: Duration| {
+                if schedule.is_eager() {
+                    turn + takes + truth.max(gap(takes)) + gap(takes) * (schedule.fall - 1)
+                } else {
+                    turn + takes + truth + falling(takes)
+                }
             };
             (unnoticed(config, check) + lost(schedule.timeout), lost(ROUND.min(schedule.timeout)))
         }
@@ -170,9 +171,10 @@ pub fn place_detection(
         .filter(|check| config.checks[*check].layer < Layer::Replication);
     let each = deciding.map(|check| {
         let schedule = config.checks[check].schedule;
-        let meanwhile = match schedule.is_eager() {
-            true => (schedule.timeout + schedule.falling()) * (schedule.fall - 1),
-            false => Duration::ZERO,
+        let meanwhile = if schedule.is_eager() {
+            (schedule.timeout + schedule.falling()) * (schedule.fall - 1)
+        } else {
+            Duration::ZERO
         };
         let (silent, refused) = detection(config, check);
         let anchored = if waits.anchored { wait } else { Duration::ZERO };
@@ -240,7 +242,7 @@ pub fn guarantee(
         Failback::Auto { after } => Some(rise + after),
         Failback::Manual => None,
     };
-    let hold = hold.filter(|_| service.switched_by == SwitchedBy::Workflow);
+    let hold = if service.switched_by == SwitchedBy::Workflow { hold } else { None };
     Guarantee {
         service: name.to_owned(),
         switched_by: service.switched_by,

@@ -110,7 +110,7 @@ impl CheckState {
         match sample.finding {
             Finding::Fail(_) if !sample.replied => self.replies_needed = REPLIES_NEEDED,
             Finding::Fail(_) | Finding::Pass(_) => {
-                self.replies_needed = self.replies_needed.saturating_sub(1)
+                self.replies_needed = self.replies_needed.saturating_sub(1);
             }
             Finding::Unknown(_) | Finding::Hold(_) => return self.window.take(&sample.finding, now),
         }
@@ -162,7 +162,8 @@ impl CheckState {
         }
         // While the region catches up or cannot be measured, the reason of its last failure still holds.
         if matches!(finding, Finding::Fail(_)) {
-            (self.loss, self.replies_needed) = (loss, REPLIES_NEEDED);
+            self.loss = loss;
+            self.replies_needed = REPLIES_NEEDED;
         }
         self.window.take(&finding, now) || self.grade.as_deref().map(Window::verdict) != before
     }

@@ -88,7 +88,8 @@ impl ProbeTargets {
         for a in 0..hosts.len() {
             for b in 0..a {
                 if components[a] != components[b] && !hosts[a].is_disjoint(&hosts[b]) {
-                    let (old, new) = (components[a], components[b]);
+                    let old = components[a];
+                    let new = components[b];
                     components
                         .iter_mut()
                         .filter(|component| **component == old)
@@ -122,9 +123,12 @@ impl ProbeTargets {
             }
             of_region.push(number);
         }
-        let indirect_owner = |domain: usize| match asked.contains(&domain) {
-            true => TargetOwner::Indirect(domain),
-            false => TargetOwner::FailureDomain(domain),
+        let indirect_owner = |domain: usize| {
+            if asked.contains(&domain) {
+                TargetOwner::Indirect(domain)
+            } else {
+                TargetOwner::FailureDomain(domain)
+            }
         };
         let checks = config.checks.map(|id, check| {
             let mut by_others = false;
@@ -148,7 +152,8 @@ impl ProbeTargets {
             let Target { pace, confirm_within, .. } = target(who, &check.schedule);
             // A `push` target is missed only after its last report has expired.
             let ttl = if let CheckKind::Push(push) = &check.kind { push.ttl } else { Duration::ZERO };
-            let (pace, confirm_within) = (pace + ttl, confirm_within + ttl);
+            let pace = pace + ttl;
+            let confirm_within = confirm_within + ttl;
             let confirmation_time = if check.schedule.is_eager() { check.schedule.timeout } else { pace };
             Some(Target {
                 who,
@@ -243,7 +248,8 @@ pub fn late_domains(config: &Config) -> Diagnostics {
         }
         for region in regions {
             let name = config.regions.name(*region);
-            let (soonest, most) = (show_span(soonest), show_span(CONFIRM_MAX));
+            let soonest = show_span(soonest);
+            let most = show_span(CONFIRM_MAX);
             let message = format!(
                 "if this site is cut off, it notices that for `{name}` only after {soonest}, but withdraws other regions after {most}"
             );

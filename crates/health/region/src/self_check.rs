@@ -212,7 +212,7 @@ impl SelfCheckState {
         // reports are enough to end the blindness.
         let compares = self.targets.anchors.is_some() || self.domains.len() > 1;
         let all = |blind: &Blindness| blind.all || self.targets.asked.is_empty();
-        let blind = old.blind.as_ref().filter(|_| compares);
+        let blind = if compares { old.blind.as_ref() } else { None };
         self.blind = blind.map(|blind| Blindness { all: all(blind), ..blind.clone() });
         self
     }
@@ -223,15 +223,19 @@ impl SelfCheckState {
         let Some(state) = self.states.get_mut(&source) else { return };
         let who = state.target.who;
         if echo != ProbeEcho::Silence {
-            (state.answered, state.asked) = (Some(now), Some(started));
+            state.answered = Some(now);
+            state.asked = Some(started);
             state.streak.get_or_insert(now);
-            (state.silences, state.since, state.silent_voters) = (0, None, None);
+            state.silences = 0;
+            state.since = None;
+            state.silent_voters = None;
             if let TargetOwner::FailureDomain(id) = who {
                 self.clear.entry(id).or_insert(now);
                 let fails = echo == ProbeEcho::Failure;
                 for source in self.domains[id].answer(source, fails, started, now) {
                     if let Some(state) = self.states.get_mut(&source) {
-                        (state.silences, state.since) = (0, None);
+                        state.silences = 0;
+                        state.since = None;
                     }
                 }
             }

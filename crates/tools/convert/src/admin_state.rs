@@ -106,7 +106,8 @@ impl AdminState {
         regions: &[(&str, Override)],
         addresses: &BTreeSet<(IpAddr, Override)>,
     ) -> (Diagnostics, Option<String>) {
-        let (mut notes, mut script) = (Diagnostics::default(), String::new());
+        let mut notes = Diagnostics::default();
+        let mut script = String::new();
         for (number, entry) in self.entries.iter().enumerate() {
             let (state, order) = if entry.is_down { ("DOWN", "drain") } else { ("UP", "force") };
             let subject = format!("`{}` is forced {state} in gdnsd", entry.pattern);

@@ -277,11 +277,10 @@ impl Reader {
                 let (Order::List(names) | Order::Nearest(names)) = &order;
                 let label = format!("{name}/{}", names.join("/"));
                 let fits = |octet: u8| octet.is_ascii_alphanumeric() || b"-_./:".contains(&octet);
-                let label = match label.len() <= LABEL_MAX && label.bytes().all(fits) {
-                    true => label,
-                    false => {
-                        format!("{}/{number}", super::yaml::name(name).chars().take(48).collect::<String>())
-                    }
+                let label = if label.len() <= LABEL_MAX && label.bytes().all(fits) {
+                    label
+                } else {
+                    format!("{}/{number}", super::yaml::name(name).chars().take(48).collect::<String>())
                 };
                 self.areas.push(("networks", order.clone(), vec![label.clone()]));
                 label
@@ -295,7 +294,8 @@ impl Reader {
 /// A network. IPv4 networks may be written as IPv6 ones below `::/96`.
 fn network(text: &str) -> Option<Prefix> {
     let (address, length) = text.split_once('/')?;
-    let (address, length): (IpAddr, u8) = (address.parse().ok()?, length.parse().ok()?);
+    let address: IpAddr = address.parse().ok()?;
+    let length: u8 = length.parse().ok()?;
     match address {
         IpAddr::V6(six) if length >= 96 && six.segments()[..6] == Ipv6Addr::UNSPECIFIED.segments()[..6] => {
             let [.., a, b, c, d] = six.octets();

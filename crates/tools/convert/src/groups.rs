@@ -180,10 +180,13 @@ fn as_pool(families: &[Family], admin_state: &AdminState) -> Result<Pool, &'stat
         return Err(FAMILIES_DIFFER);
     }
     let check = first.pool_check.clone().ok_or("a pool cannot pass its addresses to this service type")?;
-    let thresholds = families.iter().map(|family| match is_weighted {
-        true => (family.needed, family.members.iter().map(|member| member.weight).sum()),
-        // The weights are equal, and the pool has none.
-        false => (family.needed.div_ceil(family.members[0].weight), family.members.len() as u64),
+    let thresholds = families.iter().map(|family| {
+        if is_weighted {
+            (family.needed, family.members.iter().map(|member| member.weight).sum())
+        } else {
+            // The weights are equal, and the pool has none.
+            (family.needed.div_ceil(family.members[0].weight), family.members.len() as u64)
+        }
     });
     let at_least = pool::percentage(first.share, &thresholds.collect::<Vec<_>>()).ok_or(FAMILIES_DIFFER)?;
     let mut members: Vec<PoolMember> = Vec::new();

@@ -147,10 +147,12 @@ impl ServiceTypes {
         let interval = map.number("interval", 2..=3600, 10)?;
         let timeout = map.number("timeout", 1..=3600, (interval / 2).max(1))?.min(interval);
         let thresh = |key, default| map.number(key, 1..=65535, default);
-        let (mut rise, ok, mut fall) =
-            (thresh("up_thresh", 20)?, thresh("ok_thresh", 10)?, thresh("down_thresh", 10)?);
+        let mut rise = thresh("up_thresh", 20)?;
+        let ok = thresh("ok_thresh", 10)?;
+        let mut fall = thresh("down_thresh", 10)?;
         if map.flag("direct", false)? {
-            (rise, fall) = (1, 1);
+            rise = 1;
+            fall = 1;
         } else if ok > 1 && fall > 1 && !matches!(monitor, Monitor::Up | Monitor::Down) {
             let message = format!(
                 "Pointsman marks a target as failed after {fall} consecutive failures; gdnsd also counts \
@@ -235,7 +237,8 @@ impl Monitor {
                 format!("exec: {{argv: {}", list(run.chain(command).map(|argument| scalar(&argument))))
             }
             Self::File { path, missing } => {
-                let (item, state) = (format!("item={item}"), format!("state={missing}"));
+                let item = format!("item={item}");
+                let state = format!("state={missing}");
                 let argv = ["/usr/bin/awk", "-v", &item, "-v", &state, EXTFILE_SCRIPT, path];
                 format!("exec: {{argv: {}", list(argv.map(scalar)))
             }

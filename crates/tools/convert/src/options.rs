@@ -175,9 +175,10 @@ fn listen(value: &Value, port: u16, notes: &mut Diagnostics) -> Read<Vec<String>
             }
         }
     }
-    match all.is_empty() {
-        true => invalid(&value.place, "no address is left to serve DNS at", "add one to `listen`"),
-        false => Ok(all),
+    if all.is_empty() {
+        invalid(&value.place, "no address is left to serve DNS at", "add one to `listen`")
+    } else {
+        Ok(all)
     }
 }
 

@@ -79,15 +79,16 @@ impl Place {
     }
 
     fn unchecked(&self) -> Self {
-        match self.is_always_up() {
-            true => self.clone(),
-            false => Self {
+        if self.is_always_up() {
+            self.clone()
+        } else {
+            Self {
                 name: format!("{}.unchecked", self.name),
                 checks: Checks::default(),
                 pool: None,
                 forced: None,
                 ..self.clone()
-            },
+            }
         }
     }
 

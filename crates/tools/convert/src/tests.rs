@@ -232,7 +232,9 @@ text TXT \"a;b\" x.@Z
 
 #[test]
 fn weighted_groups_keep_the_share_of_each_address() {
-    let (a, b, c) = ("a => [ 192.0.2.1, 2 ]", "b => [ 192.0.2.2, 2 ]", "c => [ 192.0.2.3, 1 ]");
+    let a = "a => [ 192.0.2.1, 2 ]";
+    let b = "b => [ 192.0.2.2, 2 ]";
+    let c = "c => [ 192.0.2.3, 1 ]";
     for (resource, policy, note) in [
         (
             format!("g => {{ {a}, {b} }}, h => {{ {c} }}"),

@@ -104,10 +104,7 @@ impl<'f> Parser<'f> {
 
     fn file(mut self) -> Read<Value> {
         let place = self.span(0..0);
-        let kind = match self.takes(b'[') {
-            true => Kind::List(self.list(&place)?),
-            false => Kind::Map(self.map(None)?),
-        };
+        let kind = if self.takes(b'[') { Kind::List(self.list(&place)?) } else { Kind::Map(self.map(None)?) };
         match self.peek() {
             None => Ok(Value { place, kind }),
             Some(_) => invalid(&self.here(), "unexpected text after the end of the data", "remove the text"),
@@ -216,7 +213,8 @@ impl<'f> Parser<'f> {
     }
 
     fn matching(&self, pattern: &Path, place: &SourceSpan) -> Read<Vec<PathBuf>> {
-        let (directory, name) = (pattern.parent().unwrap_or(Path::new("")), pattern.file_name());
+        let directory = pattern.parent().unwrap_or(Path::new(""));
+        let name = pattern.file_name();
         let name = name.unwrap_or_default().to_string_lossy();
         if has_wildcard(directory) || name.contains('[') {
             let message = "only `*` and `?` are supported, and only in the file name";

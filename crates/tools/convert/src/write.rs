@@ -194,9 +194,10 @@ fn pool(name: &str, pool: &Pool) -> String {
     let mut out = format!("  {}:\n    addresses:\n", scalar(name));
     for member in members {
         let address = scalar(&member.address.to_string());
-        let _ = match is_weighted {
-            true => writeln!(out, "      {address}: {}", member.weight),
-            false => writeln!(out, "      - {address}"),
+        let _ = if *is_weighted {
+            writeln!(out, "      {address}: {}", member.weight)
+        } else {
+            writeln!(out, "      - {address}")
         };
     }
     let _ = writeln!(out, "    check: {check}\n    at_least: {at_least}");

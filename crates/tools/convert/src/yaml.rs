@@ -18,9 +18,10 @@ pub fn scalar(text: &str) -> String {
     let is_plain = text.starts_with(|c: char| c.is_ascii_alphabetic())
         && text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '/'))
         && !MEANINGS.contains(&text.to_ascii_lowercase().as_str());
-    match is_plain || text.parse::<Ipv4Addr>().is_ok() {
-        true => text.to_owned(),
-        false => serde_json::Value::from(text).to_string(),
+    if is_plain || text.parse::<Ipv4Addr>().is_ok() {
+        text.to_owned()
+    } else {
+        serde_json::Value::from(text).to_string()
     }
 }
 

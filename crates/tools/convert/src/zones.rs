@@ -122,7 +122,8 @@ impl Zones<'_> {
             }
         }
         scope.edits.sort_by_key(|(range, _)| (range.start, range.end));
-        let (mut text, mut at) = (Vec::with_capacity(source.octets().len()), 0);
+        let mut text = Vec::with_capacity(source.octets().len());
+        let mut at = 0;
         for (range, new) in scope.edits {
             text.extend_from_slice(&source.octets()[at..range.start]);
             text.extend_from_slice(new.as_bytes());
@@ -195,9 +196,8 @@ impl Scope {
 
     /// The absolute name that a token stands for.
     fn absolute(&self, token: &str) -> String {
-        let below = |token: &str, origin: &Name| match origin.is_root() {
-            true => format!("{token}."),
-            false => format!("{token}.{origin}"),
+        let below = |token: &str, origin: &Name| {
+            if origin.is_root() { format!("{token}.") } else { format!("{token}.{origin}") }
         };
         let special = |token: &str, end: &str, origin: &Name| match token.strip_suffix(end)? {
             "" => Some(origin.to_string()),
@@ -291,9 +291,9 @@ impl Scope {
         }
         for token in at + 1..entry.tokens.len() {
             if rtype == "TXT" {
-                self.split_text(entry.tokens[token].clone())
+                self.split_text(entry.tokens[token].clone());
             } else {
-                self.restate(entry, token)
+                self.restate(entry, token);
             }
         }
         if std::mem::take(&mut self.owner_is_gone) {
@@ -306,7 +306,8 @@ impl Scope {
     fn split_text(&mut self, token: Range<usize>) {
         let source = Arc::clone(&self.source);
         let is_quoted = source.octets()[token.start] == b'"';
-        let (mut at, end) = (token.start + usize::from(is_quoted), token.end - usize::from(is_quoted));
+        let mut at = token.start + usize::from(is_quoted);
+        let end = token.end - usize::from(is_quoted);
         for count in 0_usize.. {
             if at >= end {
                 break;
@@ -358,7 +359,8 @@ impl Scope {
             );
         };
         let clamp = |ttl: u32| ttl.clamp(ttls.min, ttls.max);
-        let (max, min) = (clamp(max), clamp(min.unwrap_or(max / 2)));
+        let min = clamp(min.unwrap_or(max / 2));
+        let max = clamp(max);
         if let Some(targets) = services.resources.fixed(plugin, resource, &place)? {
             self.fixed(entry, at, ttl.map(|ttl| (ttl, max)), owner, &targets);
             return Ok(());
@@ -404,7 +406,8 @@ fn entries(text: &[u8]) -> Vec<Entry> {
     let mut at = 0;
     while at < text.len() {
         let start = at;
-        let (mut tokens, mut depth) = (Vec::new(), 0u32);
+        let mut tokens = Vec::new();
+        let mut depth = 0u32;
         while let Some(octet) = text.get(at) {
             match octet {
                 b'\n' if depth == 0 => break,

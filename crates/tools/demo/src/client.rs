@@ -90,7 +90,8 @@ impl ClientLog {
 pub async fn run(timeline: Timeline, server: SocketAddr, database: Arc<Database>, client_log: ClientLog) {
     let Ok(socket) = UdpSocket::bind("127.0.0.1:0").await else { return };
     let mut last: BTreeMap<&str, String> = BTreeMap::new();
-    let (mut id, mut number) = (0u16, 0i64);
+    let mut id = 0u16;
+    let mut number = 0i64;
     loop {
         for service in SERVICES {
             id = id.wrapping_add(1);

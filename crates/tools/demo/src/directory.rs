@@ -41,7 +41,8 @@ impl Directory {
         // Other users may only pass through: PostgreSQL may run as another user.
         let mut builder = std::fs::DirBuilder::new();
         builder.mode(0o711);
-        let (root, id) = (std::env::temp_dir(), std::process::id());
+        let root = std::env::temp_dir();
+        let id = std::process::id();
         let mut n = 0;
         let path = loop {
             let path = match n {

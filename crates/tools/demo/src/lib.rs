@@ -45,10 +45,7 @@ pub enum Failed {
 /// # Errors
 /// What is missing or went wrong, as a message.
 pub fn run(options: DemoOptions) -> Result<(), Failed> {
-    let tools = match options.real {
-        true => Some(real::Tools::find().map_err(Failed::Missing)?),
-        false => None,
-    };
+    let tools = if options.real { Some(real::Tools::find().map_err(Failed::Missing)?) } else { None };
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()

@@ -58,7 +58,8 @@ pub async fn run(tools: Option<&Tools>, keep: bool, mut stop: Stop) -> Result<()
         succeeds: false,
     };
     let (mut handle, daemon) = control::start(options);
-    let (shared, client_log) = (Shared::default(), ClientLog::default());
+    let shared = Shared::default();
+    let client_log = ClientLog::default();
     let listener = tokio::spawn(listener::listen(timeline, events, shared.clone()));
     let served = stop.unless(async { handle.serving().await.map_err(|gone| gone.to_string()) }).await;
     timeline.line(Who::Good, "daemon", &format!("serves gtm.example.com on {server}"));
@@ -317,10 +318,12 @@ async fn summarise(timeline: Timeline, world: &World, seen: &Seen, outage: Outag
     }
     timeline.say(&format!("  accepted  {}", turns.join(", then ")));
     timeline.say(&format!("  refused   {}", seen.refused));
-    timeline.say(match one_writer {
-        true if database.real().is_some() => "Its writes were never accepted by two nodes at once.",
-        true => "There were never two writers at once.",
-        false => "The writer did NOT change exactly twice.",
+    timeline.say(if !one_writer {
+        "The writer did NOT change exactly twice."
+    } else if database.real().is_some() {
+        "Its writes were never accepted by two nodes at once."
+    } else {
+        "There were never two writers at once."
     });
     if let Some((held, copied)) = held.zip(copied) {
         timeline.say(&format!(
@@ -340,8 +343,9 @@ async fn summarise(timeline: Timeline, world: &World, seen: &Seen, outage: Outag
     .into_iter()
     .filter_map(|(wrong, text)| wrong.then_some(text))
     .collect();
-    match wrong.is_empty() {
-        true => Ok(()),
-        false => Err(format!("the demo did not go as expected: {}", wrong.join("; "))),
+    if wrong.is_empty() {
+        Ok(())
+    } else {
+        Err(format!("the demo did not go as expected: {}", wrong.join("; ")))
     }
 }

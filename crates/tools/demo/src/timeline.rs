@@ -66,9 +66,10 @@ impl Timeline {
         let head = format!("{:6.1}s  {what:<9} ", self.elapsed().as_secs_f64());
         // Written in one piece, so that lines of other tasks cannot come in between.
         let text = head + &wrap(text, COLUMNS - INDENT).join(&format!("\n{}", " ".repeat(INDENT + 2)));
-        match self.colour && !code.is_empty() {
-            true => self.say(&format!("\x1b[{code}m{text}\x1b[0m")),
-            false => self.say(&text),
+        if self.colour && !code.is_empty() {
+            self.say(&format!("\x1b[{code}m{text}\x1b[0m"));
+        } else {
+            self.say(&text);
         }
     }
 

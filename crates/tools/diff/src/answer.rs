@@ -67,7 +67,7 @@ impl ClientAnswer {
             _ => {}
         }
         let variants = variants(config, service, addresses, pick);
-        let binding = binding(config, service, addresses, pick).filter(|_| variants.len() > 1);
+        let binding = if variants.len() > 1 { binding(config, service, addresses, pick) } else { None };
         Self::Records { variants, binding: binding.map(|hash| format!("{hash:016x}")) }
     }
 
@@ -86,12 +86,13 @@ impl ClientAnswer {
         let aliases = image.aliases().iter().filter(|alias| alias.name.as_wire() == node.name());
         records.extend(aliases.map(|alias| format!("ALIAS {}", alias.target)));
         records.sort();
-        match records.is_empty() {
-            true => Self::Nodata,
-            false => Self::Records {
+        if records.is_empty() {
+            Self::Nodata
+        } else {
+            Self::Records {
                 variants: vec![AnswerVariant { regions: Vec::new(), records, share: 1.0 }],
                 binding: None,
-            },
+            }
         }
     }
 

@@ -14,7 +14,8 @@ pub fn irreversible(old: &Setup, new: &Setup, changed_zones: &[String]) -> Vec<S
     let revoked = revoked_access(&old.config.api, &new.config.api);
     reasons.extend(revoked.iter().map(|what| format!("a rollback would restore {what}")));
     reasons.extend(old.config.suspended.iter().map(|what| format!("a rollback would restore {what}")));
-    let (before, after) = (signing(&old.config), signing(&new.config));
+    let before = signing(&old.config);
+    let after = signing(&new.config);
     let resigned: BTreeSet<_> = before.symmetric_difference(&after).map(|(zone, _)| zone).collect();
     reasons.extend(
         resigned.iter().map(|zone| format!("a rollback would undo a change to the signing of {zone}")),

@@ -86,9 +86,10 @@ impl fmt::Display for Preview {
             self.guards.iter().filter(|it| !it.overridden).map(|it| &*it.flag).collect();
         missing.sort_unstable();
         missing.dedup();
-        let order = match missing.is_empty() {
-            true => "The order".to_owned(),
-            false => format!("With {}, the order", missing.join(" ")),
+        let order = if missing.is_empty() {
+            "The order".to_owned()
+        } else {
+            format!("With {}, the order", missing.join(" "))
         };
         match self.names_changed {
             0 => writeln!(f, "{order} would change no answer.")?,

@@ -39,10 +39,14 @@ pub(crate) fn changes(old: &Setup, new: &Setup) -> Vec<RecordChange> {
     let mut changes = Vec::new();
     for (zone, change) in new.config.zones.iter().map(|zone| &zone.name).zip(&new.changes) {
         let numbers = old.image.zone(zone.as_wire()).zip(new.image.zone(zone.as_wire()));
-        let Some((was, is)) = numbers.filter(|_| *change != ZoneDifference::Whole) else {
+        let Some((was, is)) = numbers else {
             changes.push(whole(zone));
             continue;
         };
+        if *change == ZoneDifference::Whole {
+            changes.push(whole(zone));
+            continue;
+        }
         let others = |image: &Image, zone| [image.soa(zone), image.alias_records(zone)].concat();
         let (mut gone, mut come) = difference(&others(&old.image, was), &others(&new.image, is));
         if let ZoneDifference::Records { deleted, added } = change {
@@ -50,13 +54,15 @@ pub(crate) fn changes(old: &Setup, new: &Setup) -> Vec<RecordChange> {
             come.extend(added);
         }
         changes.push(RecordChange { removed: lines(&gone), added: lines(&come), ..empty(zone) });
-        let (before, after) = (views(&old.image, was), views(&new.image, is));
+        let before = views(&old.image, was);
+        let after = views(&new.image, is);
         for label in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
             let only_in = |one: &Views, other: &Views| {
                 let lines = one.get(label).into_iter().flatten();
                 lines.filter(|line| !other.get(label).is_some_and(|it| it.contains(*line))).cloned().collect()
             };
-            let (removed, added) = (only_in(&before, &after), only_in(&after, &before));
+            let removed = only_in(&before, &after);
+            let added = only_in(&after, &before);
             changes.push(RecordChange { view: Some(label.clone()), removed, added, ..empty(zone) });
         }
     }

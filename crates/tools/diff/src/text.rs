@@ -21,7 +21,8 @@ impl Diff {
         let names = |later: bool| -> BTreeSet<&String> {
             self.answers.iter().filter(|it| it.if_lost.is_some() == later).flat_map(|it| &it.names).collect()
         };
-        let (now, later) = (names(false), names(true));
+        let now = names(false);
+        let later = names(true);
         let mut parts = Vec::new();
         let mut list = |what: &str, names: Vec<&String>| {
             parts.extend(match names.len() {

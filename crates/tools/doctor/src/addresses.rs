@@ -61,7 +61,8 @@ impl<'a> Paths<'a> {
 
     /// `resolved`: the addresses of [`Self::names`].
     pub fn of(setup: &'a Setup, resolved: &BTreeMap<Name, Result<BTreeSet<IpAddr>, String>>) -> Self {
-        let (config, mut unresolved) = (&setup.config, Vec::new());
+        let config = &setup.config;
+        let mut unresolved = Vec::new();
         let services = config.services.iter().map(|(id, service)| {
             let own = service.answers.iter().filter(|(region, _)| !service.pools.contains_key(region));
             let mut addresses = Vec::from_iter(own.flat_map(|(region, records)| {
@@ -111,7 +112,8 @@ impl<'a> Paths<'a> {
     pub fn findings(self, connections: &BTreeMap<SocketAddr, Connection>) -> Vec<Diagnosis> {
         let config = &self.setup.config;
         let started = self.started_by_workflows();
-        let (mut closed, mut untested) = (BTreeMap::<_, Vec<&str>>::new(), BTreeSet::new());
+        let mut closed = BTreeMap::<_, Vec<&str>>::new();
+        let mut untested = BTreeSet::new();
         for ServicePaths { id, addresses, ports } in &self.services {
             let name = &**config.services.name(*id);
             let result = |address: IpAddr, port: u16| connections.get(&SocketAddr::new(address, port));

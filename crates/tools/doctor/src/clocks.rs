@@ -17,8 +17,8 @@ const TO_WEB_SERVERS: Duration = Duration::from_secs(30);
 /// Compares the other sites with the one that answers, by the daemon's measurements.
 pub fn of_sites(status: &Status) -> Vec<Diagnosis> {
     let each = status.sites.iter().filter(|site| !site.here).filter_map(|site| {
-        let Some(offset) = site.clock_offset_ms.filter(|_| site.connected).map(SignedDuration::from_millis)
-        else {
+        let offset_ms = if site.connected { site.clock_offset_ms } else { None };
+        let Some(offset) = offset_ms.map(SignedDuration::from_millis) else {
             return Some(Diagnosis::unchecked(
                 format!("the clock of {} was not measured", site.name),
                 "connect both sites to etcd",

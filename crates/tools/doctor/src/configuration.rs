@@ -28,7 +28,8 @@ pub fn unapplied(on_disk: &Setup, served: &Setup, status: &Status) -> Vec<Diagno
     let kept =
         on_disk.config.zones.iter().filter(|it| it.serial == SerialPolicy::Keep && it.updates.is_empty());
     let zones = kept.filter_map(|zone| {
-        let (new, old) = (file_serial(on_disk, &zone.name)?, served_serial(status, &zone.name)?);
+        let new = file_serial(on_disk, &zone.name)?;
+        let old = served_serial(status, &zone.name)?;
         (new != old).then(|| format!("{} has serial {new}, but the daemon serves {old}", zone.file.display()))
     });
     let main = (on_disk.fingerprint() != served.fingerprint())

@@ -23,6 +23,7 @@ pub(crate) fn unset_keys(setup: &Setup) -> Vec<Diagnosis> {
             Diagnosis::new(Note, Kind::NotCovered, message, format!("{fix} (docs/reference/databases.md)"))
         })
     };
+    let unguarded_name = if config.missing_name == MissingName::Unknown { host_name(config) } else { None };
     let notes = [
         note(
             "falls silent without a guard, an operator must confirm the loss",
@@ -36,7 +37,7 @@ pub(crate) fn unset_keys(setup: &Setup) -> Vec<Diagnosis> {
             matches!(it.kind, ClusterKind::Postgres(_) | ClusterKind::Mysql(_))
                 && it.kind.heartbeat().is_none()
         }),
-        host_name(config).filter(|_| config.missing_name == MissingName::Unknown).map(|name| {
+        unguarded_name.map(|name| {
             let message = format!("if a name such as {name} loses its addresses, clients stay in its region");
             Diagnosis::new(Note, Kind::NotCovered, message, "set `dns.missing_name: fail`")
         }),

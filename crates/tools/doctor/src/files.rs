@@ -27,7 +27,8 @@ pub enum Defect {
 /// Describes a defect. `user` and `group` are the service's.
 pub fn finding(path: &Path, defect: &Defect, user: &str, group: &str) -> Diagnosis {
     let path = path.to_string_lossy();
-    let (argument, group) = (quoted(&path), quoted(group));
+    let argument = quoted(&path);
+    let group = quoted(group);
     let denied = |verb, fix: String| {
         Diagnosis::new(Error, Kind::FileDenied, format!("the user {user} cannot {verb} {path}"), fix)
     };
@@ -73,7 +74,7 @@ fn collect(node: &Node, directory: &Path, found: &mut Vec<PathBuf>) {
             for (key, inner) in entries {
                 match (key.text.as_str(), &inner.value) {
                     ("ca" | "client_ca" | "cert" | "certificate" | "key", Value::Text(path)) => {
-                        found.push(directory.join(path))
+                        found.push(directory.join(path));
                     }
                     _ => collect(inner, directory, found),
                 }

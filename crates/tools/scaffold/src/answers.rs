@@ -141,7 +141,10 @@ impl InitAnswers {
         sentinels: &[DatabaseServer],
     ) -> Result<(), AnswerConflict> {
         let Self { name, zone, regions, name_servers, witness, etcd, .. } = self;
-        let (name, zone, witness, etcd) = (Some(name), zone.as_ref(), witness.as_ref(), &etcd.endpoints);
+        let name = Some(name);
+        let zone = zone.as_ref();
+        let witness = witness.as_ref();
+        let etcd = &etcd.endpoints;
         PartialAnswers { name, zone, regions, name_servers, witness, etcd, servers, sentinels }.validate()?;
         if name_servers.is_empty() || self.sites().count() == 2 {
             return Err(AnswerConflict::SiteCount);

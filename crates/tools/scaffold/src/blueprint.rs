@@ -102,7 +102,7 @@ impl Blueprint {
 
     /// The time of day at which the writer moves back.
     pub(crate) fn failback(&self) -> Option<String> {
-        self.answers.failback.daily().filter(|_| self.rejoins())
+        if self.rejoins() { self.answers.failback.daily() } else { None }
     }
 
     pub(crate) fn has_agents(&self) -> bool {
@@ -110,7 +110,10 @@ impl Blueprint {
     }
 
     pub(crate) fn agents(&self) -> Vec<Agent<'_>> {
-        let Some(database) = self.database().filter(|_| self.has_agents()) else { return Vec::new() };
+        let Some(database) = self.database() else { return Vec::new() };
+        if !self.has_agents() {
+            return Vec::new();
+        }
         // One agent rejoins a whole standby cluster.
         let is_regional = database.patroni.is_some() && !database.spans_regions();
         let mut agents: Vec<Agent<'_>> = Vec::new();

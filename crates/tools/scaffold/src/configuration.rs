@@ -181,9 +181,12 @@ fn cluster(plan: &Blueprint, database: &DatabaseServers) -> String {
         (None, true) => "require",
         (None, false) => "prefer",
     };
-    let member = |address: &HostPort| match is_postgres {
-        true => format!("host={} port={} user=pointsman sslmode={sslmode}", address.host, address.port),
-        false => address.to_string(),
+    let member = |address: &HostPort| {
+        if is_postgres {
+            format!("host={} port={} user=pointsman sslmode={sslmode}", address.host, address.port)
+        } else {
+            address.to_string()
+        }
     };
     let mut out = format!("clusters:\n  {CLUSTER}:\n    {key}:\n      across:\n");
     for region in &plan.answers.regions {
@@ -219,7 +222,8 @@ fn cluster(plan: &Blueprint, database: &DatabaseServers) -> String {
 }
 
 fn service(plan: &Blueprint) -> String {
-    let (service, [first, second]) = (plan.service_in_yaml(), plan.regions_in_yaml());
+    let service = plan.service_in_yaml();
+    let [first, second] = plan.regions_in_yaml();
     let name = scalar(&plan.service);
     let mut out = format!(
         "services:\n  {service}:\n    names: [{name}]\n    policy: {{failover: [{first}, {second}]}}\n"

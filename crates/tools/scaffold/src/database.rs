@@ -192,7 +192,8 @@ impl DatabaseServers {
         self,
         found: Vec<(DatabaseServer, Option<MonitorSettings>)>,
     ) -> Result<Self, Unsupported> {
-        let (mut sentinels, mut settings) = (Vec::new(), None);
+        let mut sentinels = Vec::new();
+        let mut settings = None;
         for (sentinel, monitor) in found {
             match (sentinel.region == self.writer.region, monitor) {
                 (true, None) => return Err(Unsupported::Unmonitored(sentinel.address, self.writer.address)),

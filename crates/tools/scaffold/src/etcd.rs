@@ -21,8 +21,9 @@ const OPEN: &str =
 pub(crate) fn settings(etcd: &Etcd, sites: usize) -> Option<String> {
     let urls = Vec::from_iter(etcd.endpoints.iter().map(|it| &it.0));
     let scheme = urls.get(sites - 1)?.scheme();
-    let members = urls.iter().map(|url| Member::of(url).filter(|_| url.scheme() == scheme));
-    let (mut cluster, mut paragraphs) = (Vec::new(), String::new());
+    let members = urls.iter().map(|url| if url.scheme() == scheme { Member::of(url) } else { None });
+    let mut cluster = Vec::new();
+    let mut paragraphs = String::new();
     for (number, member) in (1..).zip(members) {
         let Member { host, listen, client, peer } = member?;
         cluster.push(format!("m{number}={scheme}://{host}:{peer}"));
@@ -58,7 +59,8 @@ struct Member<'a> {
 
 impl<'a> Member<'a> {
     fn of(url: &'a Url) -> Option<Self> {
-        let (host, client) = (url.host_str()?, url.port_or_known_default()?);
+        let host = url.host_str()?;
+        let client = url.port_or_known_default()?;
         let listen = if matches!(url.host()?, Host::Domain(_)) { "0.0.0.0" } else { host };
         Some(Self { host, listen, client, peer: client.checked_add(1)? })
     }

@@ -91,7 +91,8 @@ impl SentinelGroups {
             }
             if region == writer {
                 // The replicas in other regions never respond, and must not hold up the local ones.
-                let (name, syncs) = (scalar(&self.settings.name), 1 + servers.len() - local.len());
+                let name = scalar(&self.settings.name);
+                let syncs = 1 + servers.len() - local.len();
                 commands += &format!(
                     "SENTINEL SET {name} auth-user sentinel-{region} auth-pass {theirs} parallel-syncs {syncs}\n"
                 );

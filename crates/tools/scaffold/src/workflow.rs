@@ -34,7 +34,8 @@ stages:
 }
 
 pub(crate) fn scenarios(plan: &Blueprint) -> String {
-    let (service, [first, second]) = (plan.service_in_yaml(), plan.regions_in_yaml());
+    let service = plan.service_in_yaml();
+    let [first, second] = plan.regions_in_yaml();
     let stays = format!("      - {{service: {service}, answers: [{first}], until: 3m}}\n");
     let fails_over = match plan.database() {
         Some(database) if database.spans_regions() => {

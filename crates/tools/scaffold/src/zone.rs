@@ -3,7 +3,9 @@
 use crate::blueprint::Blueprint;
 
 pub(crate) fn own(plan: &Blueprint) -> String {
-    let (zone, name, primary) = (&plan.zone, &plan.service, &plan.answers.name_servers[0].site);
+    let zone = &plan.zone;
+    let name = &plan.service;
+    let primary = &plan.answers.name_servers[0].site;
     format!(
         "; The static records. {name} is a service in the configuration, and must not be listed here.\n\
          ; The numbers are the serial, refresh, retry, expiry, and the TTL of negative answers.\n\
@@ -22,7 +24,8 @@ pub(crate) fn delegation(plan: &Blueprint) -> String {
 
 /// The NS records and their addresses, which must be the same in both zones.
 pub(crate) fn name_servers(plan: &Blueprint) -> String {
-    let (zone, servers) = (&plan.zone, &plan.answers.name_servers);
+    let zone = &plan.zone;
+    let servers = &plan.answers.name_servers;
     let names = servers.iter().map(|it| format!("{zone}. 3600 IN NS {}.{zone}.\n", it.site));
     let addresses = servers.iter().map(|it| {
         let rtype = if it.address.is_ipv4() { "A" } else { "AAAA" };

@@ -14,7 +14,9 @@ use pointsman_workflow::{Call, DatabaseOp, Effect, Outcome, OwedFence, RetryAdvi
 /// The outcome of a call. A plan counts as performed; the script says what the servers are afterwards.
 pub(super) fn outcome(call: &Call, op: &DatabaseOp, views: &[NodeView], now: Timestamp) -> Outcome {
     let key = call.idempotency_key();
-    let (act, token, approval) = (call.act, call.token, call.approval());
+    let act = call.act;
+    let token = call.token;
+    let approval = call.approval();
     let request = Request { op, act, key: &key, token, approval, began: now, done: &[], patient: false };
     let refused = |reason| Outcome::NotApplied {
         reason,
@@ -71,8 +73,10 @@ fn server(view: &NodeView, misses_writer: bool) -> Server {
         (false, true) => WriteRole::Fenced,
         (false, false) => WriteRole::Writer,
     };
-    let (system, timeline, received, replayed) =
-        (facts.system, facts.timeline, facts.received, facts.replayed);
+    let system = facts.system;
+    let timeline = facts.timeline;
+    let received = facts.received;
+    let replayed = facts.replayed;
     let stream = (facts.streaming && misses_writer).then_some(Stream {
         from: None,
         position: Some(received),

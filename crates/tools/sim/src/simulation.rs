@@ -141,10 +141,11 @@ impl Simulation {
 
     /// Starts a site. If the simulation has a shared store, the site connects to it.
     pub fn add_site(&mut self, setup: &Arc<Setup>, mut kept: SimulatedStore) {
-        let (site, config) = (self.sites.len(), &setup.config);
+        let site = self.sites.len();
+        let config = &setup.config;
         let mut daemon = kept.begin(setup, site as u64, self.now);
         daemon.serves(true);
-        let etcd = config.store.etcd.as_ref().filter(|_| self.etcd.is_some());
+        let etcd = if self.etcd.is_some() { config.store.etcd.as_ref() } else { None };
         let session = etcd.map(|etcd| Session::new(&config.site.name, etcd.lease, self.now.mono));
         let turns = BTreeMap::new();
         self.sites.push(SimulatedSite {
@@ -249,7 +250,8 @@ impl Simulation {
     }
 
     fn take(&mut self, site: usize, due: Due, world: &mut dyn Surroundings) {
-        let (now, config) = (self.now, self.config(site));
+        let now = self.now;
+        let config = self.config(site);
         let there = &mut self.sites[site];
         match due {
             Due::Probe(target) if there.turns.get(&target) != Some(&now.mono) => {}
@@ -265,9 +267,10 @@ impl Simulation {
                         (takes, Probed::Group(round))
                     }
                 };
-                match takes.is_zero() {
-                    true => self.probed(site, now.mono, probed),
-                    false => self.plan(site, now.mono + takes, Due::Probed(now.mono, Box::new(probed))),
+                if takes.is_zero() {
+                    self.probed(site, now.mono, probed);
+                } else {
+                    self.plan(site, now.mono + takes, Due::Probed(now.mono, Box::new(probed)));
                 }
             }
             Due::Probed(began, probed) => self.probed(site, began, *probed),
@@ -306,7 +309,8 @@ impl Simulation {
     }
 
     fn probed(&mut self, site: usize, began: Mono, probed: Probed) {
-        let (config, daemon) = (self.config(site), &mut self.sites[site].daemon);
+        let config = self.config(site);
+        let daemon = &mut self.sites[site].daemon;
         let (target, schedule) = match probed {
             Probed::Check(sample) => {
                 daemon.sample(&sample, self.now);
@@ -344,7 +348,8 @@ impl Simulation {
     fn spread_changes(&mut self) {
         for site in 0..self.sites.len() {
             let there = &mut self.sites[site];
-            let watch = there.session.as_ref().and_then(Session::watches_from).filter(|_| !there.is_stopped);
+            let watch =
+                if there.is_stopped { None } else { there.session.as_ref().and_then(Session::watches_from) };
             let Some((etcd, (connection, seen))) = self.etcd.as_ref().zip(watch) else { continue };
             let from = if there.sent.0 == connection { seen.max(there.sent.1) } else { seen };
             if from < etcd.revision {
@@ -357,7 +362,8 @@ impl Simulation {
 
     /// Passes on the outputs of a site's session. Returns whether its daemon has got an input.
     fn serve_session(&mut self, site: usize) -> bool {
-        let (now, there) = (self.now, &mut self.sites[site]);
+        let now = self.now;
+        let there = &mut self.sites[site];
         let Some(session) = &mut there.session else { return false };
         let out = std::mem::take(&mut session.out);
         let has_heard = !out.events.is_empty();
@@ -375,7 +381,8 @@ impl Simulation {
     }
 
     fn decide(&mut self, site: usize, world: &mut dyn Surroundings) {
-        let (now, config) = (self.now, self.config(site));
+        let now = self.now;
+        let config = self.config(site);
         let effects = self.sites[site].daemon.conclude(now);
         for call in effects.calls {
             let call = Box::new(call);
@@ -396,7 +403,8 @@ impl Simulation {
         self.happenings.extend(events.chain(replies).map(|happening| (site, happening)));
         for notice in aftermath.notices {
             let Op::Notify(op) = &notice.op else { continue };
-            let (channel, message) = (op.channel.clone(), op.message.clone());
+            let channel = op.channel.clone();
+            let message = op.message.clone();
             if let Some((takes, outcome)) = world.channel(&channel) {
                 self.plan(site, now.mono + takes, Due::NoticeEnded(Box::new(notice), Box::new(outcome)));
             }

@@ -110,9 +110,10 @@ impl World {
     pub fn call(&mut self, call: &Call) -> Option<(Duration, Outcome)> {
         let key = call.idempotency_key();
         if call.act == CallAct::Observe {
-            let outcome = match self.applied.contains_key(&key) {
-                true => applied("it was done"),
-                false => not_applied("it was not done"),
+            let outcome = if self.applied.contains_key(&key) {
+                applied("it was done")
+            } else {
+                not_applied("it was not done")
             };
             return Some((CALL_TAKES, outcome));
         }
@@ -301,9 +302,12 @@ fn datacenters(config: &Config, options: &CassandraOptions, group: &Group) -> BT
         };
         options.keyspaces.values().any(named)
     };
-    let name = |region: RegionId| match known(&region) {
-        true => (region, own(&region)),
-        false => (region, left.next().map_or_else(|| own(&region), str::to_owned)),
+    let name = |region: RegionId| {
+        if known(&region) {
+            (region, own(&region))
+        } else {
+            (region, left.next().map_or_else(|| own(&region), str::to_owned))
+        }
     };
     regions.into_iter().map(name).collect()
 }

@@ -113,7 +113,8 @@ impl Run<'_> {
                 let approved = if call.approved { ", approved" } else { "" };
                 let promoted = call.op.database().and_then(|op| op.promoted);
                 let after = promoted.map_or_else(String::new, |token| format!(", last promotion {token}"));
-                let (stage, agent) = (&call.stage, call.op.agent());
+                let stage = &call.stage;
+                let agent = call.op.agent();
                 self.line(what, &format!("{stage} ({agent}), attempt {}{approved}{after}", call.attempt));
             }
             Happening::Outcome { stage, outcome } => {
@@ -121,7 +122,7 @@ impl Run<'_> {
             }
             Happening::Event(event) => {
                 let is_shown = self.scenario.database_events || !matches!(*event, Event::Database { .. });
-                if let Some((what, description)) = describe_event(&event).filter(|_| is_shown) {
+                if is_shown && let Some((what, description)) = describe_event(&event) {
                     self.line(what, &description);
                 }
             }
@@ -369,9 +370,10 @@ fn describe_event(event: &Event) -> Option<(&'static str, String)> {
                 let regions = describe_regions(&answer.regions);
                 let elsewhere: Vec<_> =
                     answer.elsewhere.iter().map(|regions| describe_regions(regions)).collect();
-                let elsewhere = match elsewhere.is_empty() {
-                    true => String::new(),
-                    false => format!(", elsewhere {}", elsewhere.join(" or ")),
+                let elsewhere = if elsewhere.is_empty() {
+                    String::new()
+                } else {
+                    format!(", elsewhere {}", elsewhere.join(" or "))
                 };
                 format!("{} = {regions}{elsewhere} for {}s ({})", answer.service, answer.ttl, answer.rule)
             });

@@ -95,7 +95,8 @@ fn lines(text: &str) -> impl Iterator<Item = Vec<&str>> {
 fn layer(file: &str, labels: &BTreeMap<Prefix, (&str, SourceSpan)>) -> GeoLayer {
     let mut known = Interned::default();
     known.number(NetworkFacts::default());
-    let (mut v4, mut v6) = (Vec::new(), Vec::new());
+    let mut v4 = Vec::new();
+    let mut v6 = Vec::new();
     for (prefix, (label, _)) in labels {
         let facts = known.number(NetworkFacts { networks: vec![(*label).into()], ..NetworkFacts::default() });
         match (prefix.first(), prefix.last()) {

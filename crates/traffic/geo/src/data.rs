@@ -50,7 +50,8 @@ impl<'a> Data<'a> {
         if map.kind != Kind::Map {
             return Err(ReadError::WrongType("a map"));
         }
-        let (mut at, mut left) = (map.at, VALUES_MAX);
+        let mut at = map.at;
+        let mut left = VALUES_MAX;
         for _ in 0..map.size {
             let found = self.text(at)? == key;
             at = self.after(at, &mut left)?;
@@ -119,7 +120,8 @@ impl<'a> Data<'a> {
 
     /// The offset after the value at `at`. `left` is how many more values may be read.
     fn after(&self, at: usize, left: &mut u32) -> Result<usize, ReadError> {
-        let (mut at, mut values) = (at, 1usize);
+        let mut at = at;
+        let mut values = 1usize;
         while values > 0 {
             *left = left.checked_sub(1).ok_or(ReadError::Damaged("a record has no end"))?;
             let head = self.head(at)?;
@@ -176,7 +178,8 @@ impl<'a> Data<'a> {
         let size = match (kind, control & 31) {
             // The low five bits hold the pointer's own size and its upper bits.
             (Kind::Pointer, low) => {
-                let (upper, lower) = (low & 7, low >> 3);
+                let upper = low & 7;
+                let lower = low >> 3;
                 match lower {
                     0 => (upper << 8) + number(1)?,
                     1 => (upper << 16) + number(2)? + 2048,

@@ -105,7 +105,8 @@ pub(super) fn code(text: &str) -> Option<Code> {
 /// A location, if the numbers are valid coordinates.
 pub(super) fn location(latitude: f64, longitude: f64) -> Option<Location> {
     // Adding 0.0 turns -0.0 into 0.0.
-    let (latitude, longitude) = (latitude + 0.0, longitude + 0.0);
+    let latitude = latitude + 0.0;
+    let longitude = longitude + 0.0;
     let fits = (-90.0..=90.0).contains(&latitude) && (-180.0..=180.0).contains(&longitude);
     fits.then_some(Location { latitude, longitude })
 }

@@ -49,8 +49,11 @@ impl GeoWorld {
             })
         };
         let (v4, v6) = network_orders(map);
-        let (v4, v6) = (self.v4.overlay(&v4, &mut combine), self.v6.overlay(&v6, &mut combine));
-        (self.v4, self.v6, self.facts) = (v4, v6, facts);
+        let v4 = self.v4.overlay(&v4, &mut combine);
+        let v6 = self.v6.overlay(&v6, &mut combine);
+        self.v4 = v4;
+        self.v6 = v6;
+        self.facts = facts;
     }
 
     /// The state of the latency map; `None` if the configuration has none.
@@ -83,7 +86,8 @@ impl GeoWorld {
 
 /// The numbers of the orders that single networks have, with the precedence of [`Map::lookup`].
 fn network_orders(map: &Map) -> (Runs<u32>, Runs<u128>) {
-    let (mut v4, mut v6) = ([Vec::new(), Vec::new()], [Vec::new(), Vec::new()]);
+    let mut v4 = [Vec::new(), Vec::new()];
+    let mut v6 = [Vec::new(), Vec::new()];
     for entry in map.entries() {
         let (layer, prefix) = match entry.group {
             ClientGroup::Network(prefix) => (0, prefix),
@@ -98,6 +102,7 @@ fn network_orders(map: &Map) -> (Runs<u32>, Runs<u128>) {
         }
     }
     let upper = |network, resolver| if resolver == UNMEASURED { network } else { resolver };
-    let (v4, v6) = (v4.map(|it| Runs::nest(it.into_iter())), v6.map(|it| Runs::nest(it.into_iter())));
+    let v4 = v4.map(|it| Runs::nest(it.into_iter()));
+    let v6 = v6.map(|it| Runs::nest(it.into_iter()));
     (v4[0].overlay(&v4[1], upper), v6[0].overlay(&v6[1], upper))
 }

@@ -113,11 +113,13 @@ impl<'a> Metadata<'a> {
         if format != 2 {
             return Err(MmdbError::Format(format));
         }
-        let (nodes, record_size, ip_version) =
-            (number("node_count")?, number("record_size")?, number("ip_version")?);
+        let nodes = number("node_count")?;
+        let record_size = number("record_size")?;
+        let ip_version = number("ip_version")?;
         let node_count = u32::try_from(nodes).ok().filter(|nodes| *nodes > 0);
         let known = matches!(record_size, 24 | 28 | 32) && matches!(ip_version, 4 | 6);
-        let node_count = node_count.filter(|_| known).ok_or_else(|| damaged("its metadata is invalid"))?;
+        let node_count = if known { node_count } else { None };
+        let node_count = node_count.ok_or_else(|| damaged("its metadata is invalid"))?;
         if nodes * record_size / 4 + SEPARATOR as u64 > begins as u64 {
             return Err(damaged(&format!("{} bytes are too few for its tree", bytes.len())));
         }
@@ -250,7 +252,8 @@ impl<'a> Walk<'a> {
             None => Ok(None),
         })?;
         let asn = self.get(record, &["autonomous_system_number"], |at| self.data.unsigned(at))?;
-        let (latitude, longitude) = (double(&["location", "latitude"])?, double(&["location", "longitude"])?);
+        let latitude = double(&["location", "latitude"])?;
+        let longitude = double(&["location", "longitude"])?;
         Ok(NetworkFacts {
             continent: text(&["continent", "code"])?.and_then(code),
             country: text(&["country", "iso_code"])?.and_then(code),

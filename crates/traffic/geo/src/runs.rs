@@ -96,7 +96,8 @@ impl<A: Bits> Runs<A> {
     /// Combines two sets of runs: cut where either is cut, with a value that is made of both values.
     pub(super) fn overlay(&self, top: &Self, mut combine: impl FnMut(u32, u32) -> u32) -> Self {
         let mut both = Self { starts: Vec::new(), values: Vec::new() };
-        let (mut mine, mut theirs) = (0, 0);
+        let mut mine = 0;
+        let mut theirs = 0;
         let mut start = A::FIRST;
         loop {
             both.push(start, combine(self.values[mine], top.values[theirs]));

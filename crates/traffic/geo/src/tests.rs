@@ -59,7 +59,8 @@ fn every_network_matches_the_reference_reader() {
             let code = |code: Option<Code>| code.map(|code| String::from_utf8(code.to_vec()).unwrap());
             for address in [network.network(), network.broadcast()] {
                 let known = world.lookup(address);
-                let (facts, at) = (known.facts, format!("{name} {address}"));
+                let facts = known.facts;
+                let at = format!("{name} {address}");
                 assert_eq!(code(facts.continent), text("/continent/code"), "{at}");
                 assert_eq!(code(facts.country), text("/country/iso_code"), "{at}");
                 let part = facts.subdivision.map(|part| part.to_string());
@@ -267,15 +268,18 @@ fn naive(networks: &[(Prefix, u8)], address: IpAddr) -> Option<u8> {
 /// Addresses where the naive answer may change: both sides of both ends of every network, also embedded in IPv6.
 fn edges(networks: &[(Prefix, u8)]) -> BTreeSet<IpAddr> {
     let mut edges = BTreeSet::new();
-    let (mut low, mut wide) = (vec![0, u32::MAX], vec![0, u128::MAX]);
+    let mut low = vec![0, u32::MAX];
+    let mut wide = vec![0, u128::MAX];
     for (prefix, _) in networks {
         match (prefix.first(), prefix.last()) {
             (IpAddr::V4(first), IpAddr::V4(last)) => {
-                let (first, last) = (first.to_bits(), last.to_bits());
+                let first = first.to_bits();
+                let last = last.to_bits();
                 low.extend([first, last, first.wrapping_sub(1), last.wrapping_add(1)]);
             }
             (IpAddr::V6(first), IpAddr::V6(last)) => {
-                let (first, last) = (first.to_bits(), last.to_bits());
+                let first = first.to_bits();
+                let last = last.to_bits();
                 wide.extend([first, last, first.wrapping_sub(1), last.wrapping_add(1)]);
             }
             _ => unreachable!(),
@@ -370,7 +374,8 @@ proptest! {
             bytes[from + at.index(len)] = byte;
         }
         if let Some(cut) = cut {
-            let (at, len) = (cut.index(bytes.len()), bytes.len());
+            let at = cut.index(bytes.len());
+            let len = bytes.len();
             bytes.drain(at..(at + 100).min(len));
         }
         let _ = read_mmdb("damaged", &bytes);

@@ -64,7 +64,9 @@ impl Trie {
         if entry & NODE == 0 {
             return (entry & VALUE_MAX, (entry >> SCOPE_SHIFT) as u8);
         }
-        let (mut node, mut shift, mut depth) = ((entry ^ NODE) as usize, 96, 16);
+        let mut node = (entry ^ NODE) as usize;
+        let mut shift = 96;
+        let mut depth = 16;
         loop {
             let slot = (address >> shift) as u16;
             let first = node + 1;
@@ -77,7 +79,9 @@ impl Trie {
                 let scope = widest(left(u32::from(slot)), left(u32::from(starts[at])), next);
                 return (value, depth + scope);
             }
-            (node, shift, depth) = ((value ^ NODE) as usize, shift - 16, depth + 16);
+            node = (value ^ NODE) as usize;
+            shift -= 16;
+            depth += 16;
         }
     }
 
@@ -96,7 +100,8 @@ impl Trie {
         shift: u32,
     ) -> Result<Vec<(u32, u32)>, TooBig> {
         let mut slots: Vec<(u32, u32)> = Vec::new();
-        let (mut slot, mut at) = (0, range.start);
+        let mut slot = 0;
+        let mut at = range.start;
         while slot < SLOTS {
             // Where the next run begins, if it does so in this block.
             let next = (at + 1 < range.end).then(|| runs.left(at + 1)).flatten();

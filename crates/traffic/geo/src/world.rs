@@ -144,7 +144,9 @@ impl GeoWorld {
         if networks > NETWORKS_MAX {
             return Err(WorldError::TooManyNetworks(networks));
         }
-        (self.v4, self.v6, self.facts) = (v4, v6, known.facts);
+        self.v4 = v4;
+        self.v6 = v6;
+        self.facts = known.facts;
         self.databases.push(layer.database);
         Ok(())
     }

@@ -88,13 +88,14 @@ impl ClusterObjects {
                 // An endpoint that does not say is ready, as the API defines.
                 let is_ready =
                     !is_deleted && items(&value(item.endpoints)).any(|it| it["conditions"]["ready"] != false);
-                let service = item.metadata.labels.service.filter(|_| is_ready);
+                let service = if is_ready { item.metadata.labels.service } else { None };
                 let service = service.map(|name| ObjectKey::new(key.namespace(), &name));
                 self.set_slice(key, service)
             }
             _ if is_deleted => self.resources.remove(&(kind, key)).is_some(),
             _ => {
-                let (spec, status) = (value(item.spec), value(item.status));
+                let spec = value(item.spec);
+                let status = value(item.status);
                 let new = Arc::new(Resource::read(kind, &key, item.metadata.generation, &spec, &status));
                 self.resources.insert((kind, key), Arc::clone(&new)) != Some(new)
             }

@@ -59,9 +59,10 @@ impl Deletions<'_> {
             return true;
         }
         let shrunk = self.shrunk_namespaces(ledger);
-        match self.limits.enforce && self.limits.strict {
-            true => self.hold(ledger, |key| shrunk.contains(key.namespace())),
-            false => warned.extend(shrunk),
+        if self.limits.enforce && self.limits.strict {
+            self.hold(ledger, |key| shrunk.contains(key.namespace()));
+        } else {
+            warned.extend(shrunk);
         }
         let removed = self.missing(ledger).filter(|(_, missing)| !missing.is_held);
         let scopes: Vec<_> =

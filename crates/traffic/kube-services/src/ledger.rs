@@ -73,9 +73,11 @@ impl LastKnown {
         let is_detached = matches!(readiness, Readiness::Detached(_));
         self.attachments = attachments.or(self.attachments.take());
         // Controllers clear the status while they restart.
-        match addresses.is_empty() {
-            true => self.has_former_addresses |= is_detached || readiness == Readiness::NoTarget,
-            false => (self.addresses, self.has_former_addresses) = (addresses, false),
+        if addresses.is_empty() {
+            self.has_former_addresses |= is_detached || readiness == Readiness::NoTarget;
+        } else {
+            self.addresses = addresses;
+            self.has_former_addresses = false;
         }
         self.is_ready = match readiness {
             Readiness::Unreadable(_) => return,

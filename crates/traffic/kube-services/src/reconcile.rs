@@ -124,13 +124,15 @@ fn observe<'a>(
     section: &GlobalServices,
     inputs: Inputs<'a>,
 ) -> Vec<(&'a str, ObjectKind)> {
-    let (Inputs { clusters, now, .. }, mut unreadable) = (inputs, Vec::new());
+    let Inputs { clusters, now, .. } = inputs;
+    let mut unreadable = Vec::new();
     entry.copies.values_mut().for_each(|copy| copy.is_remembered = true);
     for (region, cluster) in clusters {
         let copy = match (cluster.objects.get(key), entry.copies.get_mut(region)) {
             (Some(object), _) => {
                 let copy = entry.copies.entry(region.clone()).or_default();
-                (copy.digest, copy.missing) = (object.digest, None);
+                copy.digest = object.digest;
+                copy.missing = None;
                 if let Some(target) = &object.target
                     && check_gateway(section, key, object).is_ok()
                 {
@@ -179,7 +181,8 @@ impl<'a> Admission<'a> {
         objects: &'a BTreeMap<&'a ObjectKey, Copies<'a>>,
         inputs: Inputs<'a>,
     ) -> Self {
-        let (mut owners, mut counts) = (HashMap::new(), HashMap::new());
+        let mut owners = HashMap::new();
+        let mut counts = HashMap::new();
         for (key, entry) in &ledger.entries {
             owners.extend(entry.spec.names.iter().map(|name| (name.clone(), key.clone())));
             *counts.entry(key.namespace().to_owned()).or_default() += 1;

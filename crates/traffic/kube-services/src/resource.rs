@@ -157,7 +157,10 @@ fn ingress_backends(spec: &Value) -> Vec<Backend> {
     let backend = |host: &Value, backend: &Value| {
         // With this port, the name is that of an action of an AWS load balancer.
         let is_action = backend["service"]["port"]["name"] == "use-annotation";
-        Backend { host: text(host), service: text(&backend["service"]["name"]).filter(|_| !is_action) }
+        Backend {
+            host: text(host),
+            service: if is_action { None } else { text(&backend["service"]["name"]) },
+        }
     };
     let paths = items(&spec["rules"]).flat_map(|rule| {
         items(&rule["http"]["paths"]).map(move |path| backend(&rule["host"], &path["backend"]))

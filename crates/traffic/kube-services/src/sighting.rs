@@ -97,7 +97,9 @@ impl Observer<'_> {
 
     fn parents(&self, route: &Resource, known: Earlier<'_>) -> Sighting {
         let before = known.attachments.unwrap_or_default();
-        let (mut attachments, mut troubles, mut is_attached) = (Vec::new(), BTreeSet::new(), false);
+        let mut attachments = Vec::new();
+        let mut troubles = BTreeSet::new();
+        let mut is_attached = false;
         for parent in &route.parents {
             match attach(self.cluster, parent, before) {
                 Ok(attachment) => {
@@ -144,9 +146,10 @@ impl Observer<'_> {
             Some(self.service(&ObjectKey::new(self.namespace, name)))
                 .filter(|it| *it != Readiness::Unmeasured)
         };
-        let found = match target.required.is_empty() {
-            true => resource.services_for(self.names).into_iter().filter_map(measure).min(),
-            false => target.required.iter().filter_map(measure).max(),
+        let found = if target.required.is_empty() {
+            resource.services_for(self.names).into_iter().filter_map(measure).min()
+        } else {
+            target.required.iter().filter_map(measure).max()
         };
         found.unwrap_or(Readiness::Unmeasured)
     }

@@ -38,7 +38,8 @@ pub struct StatusWrite {
 impl StatusWrite {
     /// Where the patch goes.
     pub fn path(&self) -> String {
-        let (namespace, name) = (self.key.namespace(), self.key.name());
+        let namespace = self.key.namespace();
+        let name = self.key.name();
         format!("/apis/pointsman.io/v1alpha1/namespaces/{namespace}/globalservices/{name}/status")
     }
 
@@ -177,7 +178,8 @@ fn readiness(
 
 /// The event for a new status; `None` if it has no news.
 fn event(key: &ObjectKey, object: &Object, new: &Status, now: &str) -> Option<Value> {
-    let (old, accepted) = (&object.status, new.conditions.first()?);
+    let old = &object.status;
+    let accepted = new.conditions.first()?;
     let before = old.accepted();
     let (kind, reason, message) =
         if accepted.reason != ACCEPTED && before.is_none_or(|it| it.message != accepted.message) {
@@ -187,7 +189,8 @@ fn event(key: &ObjectKey, object: &Object, new: &Status, now: &str) -> Option<Va
         } else {
             return None;
         };
-    let (namespace, name) = (key.namespace(), key.name());
+    let namespace = key.namespace();
+    let name = key.name();
     Some(json!({
         "metadata": {"generateName": "pointsman-", "namespace": namespace},
         "involvedObject": {

@@ -73,7 +73,9 @@ impl Map {
             lines.next().and_then(|line| line.strip_prefix("built ")?.parse().ok()).ok_or_else(|| {
                 MapError::Line(2, "expected a line like `built 2026-03-01T04:00:00Z`".to_owned())
             })?;
-        let (mut draft, mut regions, mut times) = (Draft::default(), Vec::new(), Vec::new());
+        let mut draft = Draft::default();
+        let mut regions = Vec::new();
+        let mut times = Vec::new();
         for (number, line) in (3..).zip(lines) {
             let (group, samples) =
                 read_line(line, &mut regions, &mut times).map_err(|why| MapError::Line(number, why))?;

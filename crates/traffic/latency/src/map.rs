@@ -104,7 +104,8 @@ impl Map {
 
     /// How many groups of this map a newer map lacks, and how many it sends to another region first.
     pub fn removed_and_moved(&self, newer: &Self) -> (usize, usize) {
-        let (mut removed, mut moved) = (0, 0);
+        let mut removed = 0;
+        let mut moved = 0;
         let mut others = newer.entries().peekable();
         for entry in self.entries() {
             while others.next_if(|other| other.group < entry.group).is_some() {}

@@ -145,9 +145,10 @@ impl Pick {
     /// One of these, always the same for each client, in the simplest form; `None` if there are none.
     pub fn sticky(mut sticky: StickyPick) -> Option<Self> {
         let first = sticky.among.first().map(|(_, _, pick)| pick)?;
-        match sticky.among.iter().all(|(_, _, pick)| pick == first) {
-            true => sticky.among.pop().map(|(_, _, pick)| pick),
-            false => Some(Self::Sticky(sticky)),
+        if sticky.among.iter().all(|(_, _, pick)| pick == first) {
+            sticky.among.pop().map(|(_, _, pick)| pick)
+        } else {
+            Some(Self::Sticky(sticky))
         }
     }
 

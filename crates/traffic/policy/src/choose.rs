@@ -400,15 +400,13 @@ fn ttl(service: &Service, scene: &Scene<'_>, choice: &Choice) -> u32 {
     if let Some(left) = scene.change_ahead {
         return left.clamp(service.ttl.before_move, service.ttl.min).as_secs() as u32;
     }
-    let ramp = service.steering.ramp.filter(|_| scene.steer.returns.any_ramps());
+    let ramp = if scene.steer.returns.any_ramps() { service.steering.ramp } else { None };
     let mut soonest = ramp.map_or(Duration::MAX, step_span);
     if service.steering.spill {
         soonest = soonest.min(SPILL_ROUND);
     }
     // A re-admitted region is withdrawn at its first failure without a reply.
-    if !scene.steer.readmitted.is_empty() {
-        soonest = Duration::ZERO;
-    } else {
+    if scene.steer.readmitted.is_empty() {
         for region in &service.regions {
             let eligibility = &scene.eligibility[*region];
             let change = match scene.members.get(region) {
@@ -428,6 +426,8 @@ fn ttl(service: &Service, scene: &Scene<'_>, choice: &Choice) -> u32 {
             };
             soonest = soonest.min(change);
         }
+    } else {
+        soonest = Duration::ZERO;
     }
     soonest.clamp(service.ttl.min, service.ttl.max).as_secs() as u32
 }

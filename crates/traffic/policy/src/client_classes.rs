@@ -34,7 +34,7 @@ impl Audience {
             return Ok(Self::of(None, vec![Tree::of(service, &NetworkFacts::default())]));
         }
         let (classes, trees) = Classes::build(world, |facts| Tree::of(service, facts))?;
-        Ok(Self::of(Some(classes).filter(|_| trees.len() > 1), trees))
+        Ok(Self::of((trees.len() > 1).then_some(classes), trees))
     }
 
     fn of(classes: Option<Classes>, trees: Vec<Tree>) -> Self {

@@ -221,16 +221,17 @@ fn describe<'n>(
 
 fn describe_dial(scene: &Scene<'_>, chosen: bool, region: RegionId) -> String {
     let eligibility = &scene.eligibility[region];
-    let mut description = match chosen {
-        true => "it gets the clients".to_owned(),
-        false if scene.isolation == Some(&Isolation::MayHaveMoved { home: region }) => {
-            "it has lost the service's database, and this site is cut off there".to_owned()
-        }
-        false if scene.isolation.is_some() => "its share is unknown".to_owned(),
-        false if scene.promoted == Some(region) || (scene.lacks_orders && scene.dial.is_none()) => {
-            "its share is unknown".to_owned()
-        }
-        false => "dialled to 0: a workflow or an operator moves this service, health does not".to_owned(),
+    let mut description = if chosen {
+        "it gets the clients".to_owned()
+    } else if scene.isolation == Some(&Isolation::MayHaveMoved { home: region }) {
+        "it has lost the service's database, and this site is cut off there".to_owned()
+    } else if scene.isolation.is_some()
+        || scene.promoted == Some(region)
+        || (scene.lacks_orders && scene.dial.is_none())
+    {
+        "its share is unknown".to_owned()
+    } else {
+        "dialled to 0: a workflow or an operator moves this service, health does not".to_owned()
     };
     if let Some(health) = eligibility.known.filter(|health| *health != Health::Healthy) {
         description.push_str(&format!("; it is {health}"));
@@ -261,7 +262,8 @@ fn describe_choice(
     preferred: &[&str],
 ) -> String {
     let eligibility = &scene.eligibility[region];
-    let (returns, member) = (scene.steer.returns, scene.members.get(&region));
+    let returns = scene.steer.returns;
+    let member = scene.members.get(&region);
     let failback = returns.failback(service, region);
     let waiting = member.and_then(|member| member.describe(failback, eligibility.held, scene.now));
     let waiting = waiting.map(|waiting| match returns.relapses(region) {
@@ -283,8 +285,9 @@ fn describe_choice(
         describe_readmission(service, scene)
     } else if let Some(readiness) = describe_readiness(scene.grade(region), chosen) {
         readiness.to_owned()
-    } else if let Some(limit) =
-        service.steering.forgive.filter(|_| scene.steer.outages.is_brief(region) && !eligibility.held)
+    } else if let Some(limit) = service.steering.forgive
+        && scene.steer.outages.is_brief(region)
+        && !eligibility.held
     {
         format!(
             "out until it is fit again; it returns without a wait if the outage lasts at most {}",

@@ -35,8 +35,10 @@ fn describe(policy: &Fastest, world: &GeoWorld, client: IpAddr, facts: &NetworkF
     let mut regions = Vec::new();
     for region in by_latency(policy, facts) {
         let position = policy.regions.iter().position(|(id, _)| *id == region).unwrap_or_default();
-        let (name, location) = (&policy.names[position], policy.regions[position].1);
-        let time = entry.filter(|_| is_measured).and_then(|it| it.times().find(|(other, _)| other == name));
+        let name = &policy.names[position];
+        let location = policy.regions[position].1;
+        let time =
+            if is_measured { entry.and_then(|it| it.times().find(|(other, _)| other == name)) } else { None };
         times.extend(time.map(|(_, time)| time));
         regions.push(match (time, facts.location) {
             (Some((_, time)), _) => format!("{name} {time} ms"),
@@ -51,9 +53,10 @@ fn describe(policy: &Fastest, world: &GeoWorld, client: IpAddr, facts: &NetworkF
     };
     let reason = match (entry, world.latency()) {
         (Some(entry), _) if is_measured => {
-            let note = match times.is_sorted() {
-                true => "",
-                false => "; small gains do not change the order, and the last regions follow by distance",
+            let note = if times.is_sorted() {
+                ""
+            } else {
+                "; small gains do not change the order, and the last regions follow by distance"
             };
             format!("medians of {} samples for {}{note}", entry.samples, entry.group)
         }

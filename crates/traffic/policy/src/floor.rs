@@ -106,9 +106,12 @@ pub(crate) fn weights<'a>(
 ) -> impl Fn(&RegionId) -> u64 + use<'a> {
     let has_capacity = |region: &RegionId| regions[*region].capacity.is_some_and(|capacity| capacity > 0);
     let by_capacity = service.regions.iter().all(has_capacity);
-    move |region| match is_regular(&service.policy, *region) {
-        true => regions[*region].capacity.filter(|_| by_capacity).map_or(1, u64::from),
-        false => 0,
+    move |region| {
+        if is_regular(&service.policy, *region) {
+            if by_capacity { regions[*region].capacity.map_or(1, u64::from) } else { 1 }
+        } else {
+            0
+        }
     }
 }
 

@@ -36,9 +36,10 @@ pub enum Membership {
 impl Membership {
     /// The initial state. A region of unknown health is a member, because there is no evidence against it.
     pub fn initial(eligibility: &Eligibility) -> Self {
-        match eligibility.fit() {
-            true => Self::In,
-            false => Self::Out { was_member: false, fit_since: None, released: false },
+        if eligibility.fit() {
+            Self::In
+        } else {
+            Self::Out { was_member: false, fit_since: None, released: false }
         }
     }
 
@@ -155,7 +156,8 @@ mod tests {
 
     #[test]
     fn returns_after_a_time_without_a_break() {
-        let (good, bad) = (eligibility(Health::Healthy), eligibility(Health::NoQuorum));
+        let good = eligibility(Health::Healthy);
+        let bad = eligibility(Health::NoQuorum);
         let unmeasured = Eligibility { unmeasured: true, ..good };
         assert_eq!(run(&mut Membership::In, AFTER, &[good, bad, good, good, good]), "IOHHI");
         assert_eq!(run(&mut Membership::In, AFTER, &[bad, good, good, bad, good, good, good]), "OHHOHHI");
@@ -165,7 +167,8 @@ mod tests {
 
     #[test]
     fn a_degraded_region_keeps_its_place_and_does_not_get_it_back() {
-        let (degraded, bad) = (eligibility(Health::Degraded), eligibility(Health::Unreachable));
+        let degraded = eligibility(Health::Degraded);
+        let bad = eligibility(Health::Unreachable);
         assert_eq!(
             run(&mut Membership::In, AFTER, &[degraded, degraded, bad, degraded, degraded, degraded]),
             "IIOOOO"
@@ -188,7 +191,8 @@ mod tests {
 
     #[test]
     fn a_region_that_never_was_a_member_joins_at_once() {
-        let (good, bad) = (eligibility(Health::Healthy), eligibility(Health::NoQuorum));
+        let good = eligibility(Health::Healthy);
+        let bad = eligibility(Health::NoQuorum);
         let mut membership = Membership::initial(&bad);
         assert_eq!(run(&mut membership, Failback::Manual, &[bad, good]), "OI");
     }

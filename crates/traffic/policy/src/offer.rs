@@ -61,7 +61,7 @@ impl Pick {
     /// `None` if the pick has no records to give.
     fn offered(&self, offer: Offers<'_>) -> Option<Self> {
         let gives = |region: RegionId| offer(region) != Offer::Nothing;
-        let part = |pick: &Self, weight: u32| pick.offered(offer).filter(|_| weight > 0);
+        let part = |pick: &Self, weight: u32| if weight > 0 { pick.offered(offer) } else { None };
         match self {
             Self::Nodata | Self::Servfail => Some(self.clone()),
             Self::One(shares) => {
@@ -73,9 +73,10 @@ impl Pick {
                 let mut left: Vec<_> = regions.iter().copied().filter(|region| gives(*region)).collect();
                 left.sort_unstable();
                 left.dedup();
-                match left.iter().any(|region| offer(*region) == Offer::Cname) {
-                    true => Some(Self::One(left.into_iter().map(|region| (region, 1)).collect())),
-                    false => (!left.is_empty()).then_some(Self::All(left)),
+                if left.iter().any(|region| offer(*region) == Offer::Cname) {
+                    Some(Self::One(left.into_iter().map(|region| (region, 1)).collect()))
+                } else {
+                    (!left.is_empty()).then_some(Self::All(left))
                 }
             }
             Self::Weighted(parts) => Self::weighted(

@@ -201,7 +201,7 @@ impl PoolVerdict {
         region.unmeasured |= self.is_unsure;
         region.drained |= self.is_drained;
         if self.is_short {
-            region.pool_grade = self.grade.filter(|_| !region.known.is_some_and(Health::is_bad));
+            region.pool_grade = if region.known.is_some_and(Health::is_bad) { None } else { self.grade };
             region.known = Some(Health::Unreachable);
             region.fault = region.fault.max(self.fault);
         }

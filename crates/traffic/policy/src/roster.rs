@@ -143,7 +143,7 @@ impl Roster {
         }
         let has_lost_quorum =
             eligibility.known == Some(Health::NoQuorum) || eligibility.fault == Fault::Quorum;
-        let limit = service.steering.forgive.filter(|_| has_failed && !has_lost_quorum);
+        let limit = if has_failed && !has_lost_quorum { service.steering.forgive } else { None };
         let had_clients = self.outages.has_displaced(region);
         if self.outages.lapse(region, limit, evidence.now.wall) {
             self.returns.left(region, true);
@@ -227,11 +227,13 @@ impl Roster {
         }
         self.returns.end_ramps(|region| admission.early.contains(&region));
         // The fix of a health endpoint comes with a restart, which must not cost a re-admitted region its clients.
-        for &region in self.readmitted.iter().filter(|_| service.steering.forgive.is_some()) {
-            if Grade::by_fault(&eligibility[region], false) == Grade::Dead
-                && eligibility[region].fault == Fault::Other
-            {
-                self.outages.begin_as_first(region, evidence.now.wall);
+        if service.steering.forgive.is_some() {
+            for &region in self.readmitted.iter() {
+                if Grade::by_fault(&eligibility[region], false) == Grade::Dead
+                    && eligibility[region].fault == Fault::Other
+                {
+                    self.outages.begin_as_first(region, evidence.now.wall);
+                }
             }
         }
         self.readmitted = admission.readmitted;

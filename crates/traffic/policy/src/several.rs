@@ -65,9 +65,9 @@ fn sample(always: &[RegionId], mut weights: Vec<(RegionId, u64)>, mut count: usi
         let total: u64 = weights.iter().map(|(_, weight)| weight).sum();
         // A region with more than the distance between two marks is in every answer, and the others share the rest.
         let certain = weights.iter().position(|(_, weight)| weight * count as u64 >= total);
-        match certain.filter(|_| count > 0) {
-            Some(certain) => chosen.push(weights.remove(certain).0),
-            None => break total,
+        match certain {
+            Some(certain) if count > 0 => chosen.push(weights.remove(certain).0),
+            _ => break total,
         }
         count -= 1;
     };

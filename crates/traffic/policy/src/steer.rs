@@ -112,9 +112,10 @@ impl Steer<'_> {
         let has_returned = |region| may(region) && rank < self.returns.portion(region);
         // A ramp may use the whole policy: its clients stay where they were during the outage. It gives none to a
         // degraded region that has none, which would keep them after the ramp.
-        let ramped = match home.any(|region| !has_returned(region)) {
-            true => tree.prefer(&|region| has_returned(region) && (stays(region) || home.has(region)), stays),
-            false => Some(home.clone()),
+        let ramped = if home.any(|region| !has_returned(region)) {
+            tree.prefer(&|region| has_returned(region) && (stays(region) || home.has(region)), stays)
+        } else {
+            Some(home.clone())
         };
         let Some(ramped) = ramped else { return home.clone() };
         ramped.each_region(&mut |region| self.note_limits(region, limits));

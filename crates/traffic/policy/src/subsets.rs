@@ -167,7 +167,7 @@ fn with_hints(rdata: &[u8], pool: &Records, answered: &Records) -> Option<Vec<u8
             HINTS.iter().find(|(key, ..)| key.to_be_bytes() == [k0, k1]).and_then(|&(_, rtype, size)| {
                 let is_member =
                     pool.set(rtype)?.iter().any(|member| value.chunks(size).any(|it| *it == **member));
-                answered.set(rtype).filter(|_| is_member || root == TARGET_AT).map(<[_]>::concat)
+                if is_member || root == TARGET_AT { answered.set(rtype).map(<[_]>::concat) } else { None }
             });
         let value = hint.as_deref().unwrap_or(value);
         hinted.extend([&[k0, k1], &(value.len() as u16).to_be_bytes(), value].concat());

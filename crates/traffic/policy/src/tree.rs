@@ -260,7 +260,8 @@ fn sort_by_distance(regions: &mut [(RegionId, Location)], from: Location) {
 /// Kilometres along a great circle (the haversine formula).
 pub(super) fn distance(from: Location, to: Location) -> f64 {
     let [a, b] = [from.latitude, to.latitude].map(f64::to_radians);
-    let (dy, dx) = (b - a, (to.longitude - from.longitude).to_radians());
+    let dy = b - a;
+    let dx = (to.longitude - from.longitude).to_radians();
     let h = (dy / 2.0).sin().powi(2) + a.cos() * b.cos() * (dx / 2.0).sin().powi(2);
     2.0 * EARTH_RADIUS * h.clamp(0.0, 1.0).sqrt().asin()
 }

@@ -61,7 +61,8 @@ impl<'w> Known<'w> {
 /// Warns about each policy rule and view that can never match because no client network has its value, and about each
 /// `nearest` policy if there is no location data.
 pub fn idle_rules(config: &Config, world: &GeoWorld) -> Diagnostics {
-    let (mut diagnostics, services) = (Diagnostics::default(), &config.services);
+    let mut diagnostics = Diagnostics::default();
+    let services = &config.services;
     let views = config.zones.iter().flat_map(|zone| &zone.views);
     let views: Vec<_> =
         views.map(|view| (Who::Networks(vec![view.label.clone()]), view.place.clone())).collect();

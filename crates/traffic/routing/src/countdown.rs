@@ -48,7 +48,8 @@ impl Countdowns {
         }
         let earlier = std::mem::take(&mut self.0);
         let each = nearest.into_iter().map(|(id, approach)| {
-            let (name, bounds) = (config.services.name(id), config.services[id].ttl);
+            let name = config.services.name(id);
+            let bounds = config.services[id].ttl;
             if !counts_down(config, name) {
                 return (id, bounds.min);
             }
@@ -79,7 +80,10 @@ impl Countdowns {
             return Mono(Duration::MAX);
         }
         let ends = plan.dialled().filter_map(|service| Some(self.0.get(service)?.caches_expire));
-        ends.max().filter(|_| !has_outage(config, senses, plan)).unwrap_or_default()
+        match ends.max() {
+            Some(end) if !has_outage(config, senses, plan) => end,
+            _ => Default::default(),
+        }
     }
 }
 
@@ -93,7 +97,7 @@ impl Countdown {
         };
         // Earlier stages may have used up the time, and the wait would then achieve nothing.
         let was_awaited = std::mem::replace(&mut self.is_awaited, approach == Approach::Awaited);
-        let began = self.began.filter(|_| was_awaited || !self.is_awaited).unwrap_or(now);
+        let began = if was_awaited || !self.is_awaited { self.began.unwrap_or(now) } else { now };
         self.began = (left < usual).then_some(began);
         if now.since(began) < COUNTDOWN_MAX { left.min(usual) } else { usual }
     }

@@ -219,7 +219,9 @@ mod tests {
     #[test]
     fn services_with_different_dials_are_not_merged() {
         let old = config("shop:a store:b");
-        let (shop, us, ap) = (old.services.id("shop").unwrap(), dial("us", 1), dial("ap", 1));
+        let shop = old.services.id("shop").unwrap();
+        let us = dial("us", 1);
+        let ap = dial("ap", 1);
         let only_shop = |id| (id == shop).then_some(&us);
         assert!(displaced(&old, &config("store:a,b"), only_shop).is_some());
         assert_eq!(displaced(&old, &config("store:a,b"), |_| Some(&us)), None);

@@ -67,8 +67,8 @@ impl Fleet {
                     Arc::make_mut(config)
                         .add_scope(&workflow.name, ScopeParts { services, databases: workflow.clusters() })
                 };
-                (member.database_scope, member.own_scope) =
-                    (add(BTreeSet::new()), add(member.services.clone()));
+                member.database_scope = add(BTreeSet::new());
+                member.own_scope = add(member.services.clone());
             }
             for cluster in workflow.clusters() {
                 fleet.users.entry(cluster).or_default().extend(&member.services);
@@ -156,7 +156,9 @@ impl Fleet {
 
     /// Applies `find` to the workflows that one comes after. Where it finds nothing, it continues with their dependencies.
     pub fn dependencies<T>(&self, workflow: usize, mut find: impl FnMut(usize) -> Option<T>) -> Vec<T> {
-        let (mut found, mut seen, mut ahead) = (Vec::new(), BTreeSet::new(), self[workflow].after.clone());
+        let mut found = Vec::new();
+        let mut seen = BTreeSet::new();
+        let mut ahead = self[workflow].after.clone();
         while let Some(next) = ahead.pop() {
             match seen.insert(next).then(|| find(next)) {
                 Some(Some(it)) => found.push(it),

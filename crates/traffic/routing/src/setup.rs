@@ -114,9 +114,10 @@ impl Sources {
 
 /// What is served in place of a refused zone, as text that precedes its errors.
 pub fn in_place_of_refused(vacant: bool) -> &'static str {
-    match vacant {
-        true => "cannot be loaded, and queries for it get SERVFAIL",
-        false => "is served as it was before, because its file was refused",
+    if vacant {
+        "cannot be loaded, and queries for it get SERVFAIL"
+    } else {
+        "is served as it was before, because its file was refused"
     }
 }
 
@@ -398,7 +399,9 @@ fn service_names(config: &Config) -> HashMap<Name, ServiceId> {
 /// The digest of the records of a zone's file without its SOA record: the sum of their hashes, so that their order
 /// does not matter.
 pub fn digest(image: &Image, number: u16) -> u64 {
-    let (mut walk, mut records, mut digest) = (image.contents(number), Vec::new(), 0u64);
+    let mut walk = image.contents(number);
+    let mut records = Vec::new();
+    let mut digest = 0u64;
     while let Some(node) = walk.next(image) {
         records.clear();
         node.push_records(&mut records);

@@ -65,9 +65,10 @@ impl Keep {
         let error = (target - load) / load.max(f64::MIN_POSITIVE);
         let may_return = self.returns || load < RETURN_BELOW * target || self.has_waited(RETRY_AFTER, now);
         self.returns = may_return && error > -DEAD_BAND;
-        match error.abs() < DEAD_BAND || (error > 0.0 && !may_return && !is_crowded) {
-            true => self.keep,
-            false => self.keep + (GAIN * self.keep * error).clamp(-FALL_MAX, RISE_MAX),
+        if error.abs() < DEAD_BAND || (error > 0.0 && !may_return && !is_crowded) {
+            self.keep
+        } else {
+            self.keep + (GAIN * self.keep * error).clamp(-FALL_MAX, RISE_MAX)
         }
     }
 }
@@ -189,7 +190,8 @@ impl Spill {
             if wanted < state.keep {
                 state.since = Some(now);
             }
-            (state.keep, state.frozen) = (keep, None);
+            state.keep = keep;
+            state.frozen = None;
         }
         // Only the differences between keeps move clients, so the highest one is 1.
         let is_all_known = known().count() == pool.len();
@@ -197,9 +199,10 @@ impl Spill {
             keeps.iter().map(|it| it.keep).fold(if is_all_known { KEEP_MIN } else { 1.0 }, f64::max);
         for (member, mut state) in pool.iter().zip(keeps) {
             state.keep /= highest;
-            match state.keep < 1.0 || state.frozen.is_some() {
-                true => self.0.insert(member.name.to_owned(), state),
-                false => self.0.remove(member.name),
+            if state.keep < 1.0 || state.frozen.is_some() {
+                self.0.insert(member.name.to_owned(), state)
+            } else {
+                self.0.remove(member.name)
             };
         }
     }

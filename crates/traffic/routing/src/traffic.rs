@@ -259,14 +259,16 @@ impl Traffic {
                 if is_divided_alike { &mut moved.portions } else { &mut moved.picks }.insert(id);
             }
             let note = Note::on(&chosen, eligibility);
-            let last_resort = match note == Note::Unfit && chosen.regions().is_empty() {
-                true => last_resort(service.regions.clone(), eligibility),
-                false => Vec::new(),
+            let last_resort = if note == Note::Unfit && chosen.regions().is_empty() {
+                last_resort(service.regions.clone(), eligibility)
+            } else {
+                Vec::new()
             };
             if note != state.note || last_resort != state.last_resort {
                 moved.notes.insert(id);
             }
-            (state.note, state.last_resort) = (note, last_resort);
+            state.note = note;
+            state.last_resort = last_resort;
             state.chosen = Some(chosen);
         }
         let is_new_layout = !only_time || !dialled.is_empty() || !moved.places.is_empty();
@@ -291,9 +293,10 @@ impl Traffic {
             forced: order == Some(OverrideKind::Force),
             held: order == Some(OverrideKind::Hold),
             quarantined: outside.quarantined.contains(&region),
-            fault: match state.known_health().is_some_and(Health::is_bad) {
-                true => senses.fault(&config.regions[region].layers),
-                false => Fault::None,
+            fault: if state.known_health().is_some_and(Health::is_bad) {
+                senses.fault(&config.regions[region].layers)
+            } else {
+                Fault::None
             },
             pool_grade: None,
             readiness: EndpointReadiness::Ready,
@@ -463,7 +466,8 @@ impl Traffic {
             return false;
         }
         state.roster.release(|id| dial.as_ref().is_some_and(|dial| dial.share(config.regions.name(id)) > 0));
-        (state.dial, state.left) = (dial, left);
+        state.dial = dial;
+        state.left = left;
         self.dials_end |= self.services[service].dial_ends();
         self.dialled.insert(service);
         true
@@ -523,12 +527,14 @@ impl Traffic {
     /// Sets the operator's order for a region, in place of an older one.
     pub fn set_override(&mut self, region: RegionId, order: Override) {
         self.overrides.insert(region, order);
-        (self.touched, self.ordered) = (true, true);
+        self.touched = true;
+        self.ordered = true;
     }
 
     /// Removes the operator's order for a region. Services that wait for failback keep waiting.
     pub fn end_override(&mut self, region: RegionId) -> Option<Override> {
-        (self.touched, self.ordered) = (true, true);
+        self.touched = true;
+        self.ordered = true;
         self.overrides.remove(&region)
     }
 
@@ -573,7 +579,8 @@ impl Traffic {
         }
         if !over.is_empty() {
             self.dials_end = self.services.values().any(ServiceState::dial_ends);
-            (self.touched, self.ordered) = (true, true);
+            self.touched = true;
+            self.ordered = true;
         }
         over
     }

@@ -182,10 +182,7 @@ fn occasion(trigger: &Trigger, known: &Known) -> Option<u64> {
     if known.generation == 0 {
         return None;
     }
-    match trigger.turns.iter().all(|health| health.is_bad()) {
-        true => known.episode,
-        false => Some(known.generation),
-    }
+    if trigger.turns.iter().all(|health| health.is_bad()) { known.episode } else { Some(known.generation) }
 }
 
 #[cfg(test)]

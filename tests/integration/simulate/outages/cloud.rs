@@ -23,7 +23,8 @@ fn start(layout: Layout, reply: Option<RequestState>, delay: Option<u64>) -> Tri
     let keys = "unreachable_writer: promote\n      time_to_truth: 10s\n      promote_with: [promote]";
     let mut it = Installation::modelled(layout, false, &[("unreachable_writer: ask", keys)]);
     let cloud = it.database.cloud();
-    (cloud.reply, cloud.delay) = (reply, delay);
+    cloud.reply = reply;
+    cloud.delay = delay;
     it
 }
 
@@ -63,8 +64,11 @@ fn a_request_is_sent_once_and_ends_with_one_writer() {
         }
         it.until_requested();
         let mut when = || [0, rng.u64(..delay), rng.u64(delay..delay + 15), u64::MAX][rng.usize(..4)];
-        let (restart, returns, cancel) = (when(), when(), when());
-        let (mut unfenced, mut is_cancelled) = (0, false);
+        let restart = when();
+        let returns = when();
+        let cancel = when();
+        let mut unfenced = 0;
+        let mut is_cancelled = false;
         for second in 0..delay + 90 {
             if second == restart {
                 it.restart(it.leader().unwrap());

@@ -105,10 +105,7 @@ fn a_writer_that_returns_just_before_the_promotion_is_fenced_only_if_its_region_
         it.servers[EU] = Writer;
         it.pass(10);
         it.web_works[EU] = recovers;
-        match recovers {
-            true => it.ends_without_a_move(),
-            false => it.within(30, |it| it.commits_in(US)),
-        }
+        if recovers { it.ends_without_a_move() } else { it.within(30, |it| it.commits_in(US)) }
     }
 }
 
@@ -311,7 +308,7 @@ fn faults_of_the_observer_neither_move_the_writer_nor_prevent_a_later_failover()
         for _ in 0..rng.usize(1..8) {
             let site = rng.usize(..it.sites.len());
             match rng.u8(..6) {
-                0 => it.web_result[EU] = THROTTLED.filter(|_| rng.bool()),
+                0 => it.web_result[EU] = if rng.bool() { THROTTLED } else { None },
                 1 | 2 => {
                     it.edit(urls[0], urls[1]);
                     urls.reverse();

@@ -224,7 +224,7 @@ impl<W: World> Installation<W> {
     /// The stage that waits for an approval.
     pub fn asking(&self) -> Option<String> {
         let decision = self.executions().pop()?.decisions.pop()?;
-        decision.stage.filter(|_| decision.choices.contains(&OrderVerb::Approve))
+        if decision.choices.contains(&OrderVerb::Approve) { decision.stage } else { None }
     }
 
     pub fn times_paged(&self, words: &str) -> usize {
@@ -282,17 +282,20 @@ impl<W: World> Installation<W> {
         }
         self.store.expire(self.now);
         let is_linked = self.sites[site].links.0;
-        for (id, ask) in out.asks.into_iter().filter(|_| is_linked) {
-            let answer = self.store.take(ask, self.now);
-            self.plan(site, later, News::Answer(id, answer));
+        if is_linked {
+            for (id, ask) in out.asks {
+                let answer = self.store.take(ask, self.now);
+                self.plan(site, later, News::Answer(id, answer));
+            }
         }
         for site in 0..self.sites.len() {
             let Site { session, life, links, .. } = &self.sites[site];
-            let Some((connection, seen)) =
-                session.as_ref().and_then(|it| it.watches_from()).filter(|_| links.1)
-            else {
+            let Some((connection, seen)) = session.as_ref().and_then(|it| it.watches_from()) else {
                 continue;
             };
+            if !links.1 {
+                continue;
+            }
             let sent = self.sent.insert((site, *life, connection), self.store.revision).unwrap_or(seen);
             let changes = &self.store.log[self.store.log.partition_point(|change| change.revision <= sent)..];
             if !changes.is_empty() {

@@ -36,7 +36,8 @@ fn states(it: &Installation<Modelled>) -> [State; 2] {
 }
 
 fn run(it: &mut Installation<Modelled>, from: &str) {
-    let (workflow, deactivate) = ("failover".to_owned(), from.to_owned());
+    let workflow = "failover".to_owned();
+    let deactivate = from.to_owned();
     let order = OrderKind::Run {
         workflow,
         activate: None,

@@ -93,7 +93,8 @@ impl Installation<Modelled> {
             .filter(|it| it.setup().config.mode == Mode::Act)?
             .planner()
             .prospect(0);
-        let (mut tests, unreached) = (StageTests::default(), self.unreached(site));
+        let mut tests = StageTests::default();
+        let unreached = self.unreached(site);
         if let Some((stage, op)) = prospect
             .iter()
             .flat_map(|it| &it.plans.as_ref().unwrap()[0].stages)
@@ -188,10 +189,10 @@ impl World for Modelled {
             use pointsman_decide::Event::{Flip, Sites, Trigger};
             match event {
                 Flip { region, to, why, .. } => {
-                    self.note(format_args!("{}: {region} is {to}: {why}", site.name))
+                    self.note(format_args!("{}: {region} is {to}: {why}", site.name));
                 }
                 Trigger { description, .. } | Sites { description, .. } => {
-                    self.note(format_args!("{}: {description}", site.name))
+                    self.note(format_args!("{}: {description}", site.name));
                 }
                 _ => {}
             }
@@ -217,7 +218,10 @@ impl World for Modelled {
         }
         for (number, life, call, mut agent) in std::mem::take(&mut self.calls) {
             let site = &mut sites[number];
-            let Some(daemon) = site.daemon.as_ref().filter(|_| site.life == life) else { continue };
+            let Some(daemon) = site.daemon.as_ref() else { continue };
+            if site.life != life {
+                continue;
+            }
             let outcome = self.database.advance(
                 &mut agent,
                 self.unreached(number),

@@ -219,7 +219,8 @@ fn a_restart_neither_repeats_nor_forgets_the_incident_of_a_channel() {
 fn a_change_that_ends_the_recovery_is_a_hazard_except_at_a_start() {
     let old = setup("nyc1", &CONFIGURATION, WORKFLOW);
     let is_hazard = |old, text: &str, workflow: &str, is_start| {
-        let (new, conditions) = (&setup("nyc1", text, workflow), &TrafficConditions::default());
+        let new = &setup("nyc1", text, workflow);
+        let conditions = &TrafficConditions::default();
         let change = ConfigChange {
             old,
             new,

@@ -64,11 +64,14 @@ impl World for Scripted {
             let region = check.region.unwrap().0 as usize;
             let lacks_writer = self.web_needs_writer && !self.servers.contains(&Server::Writer);
             let is_missing = matches!(&check.kind, CheckKind::Http(it) if it.url.path() == "/missing");
-            let result = match self.web_works[region] && !lacks_writer {
-                _ if self.cut.contains(&(site, Host::Web(region))) => "silent: timeout",
-                _ if is_missing => "error: status 404",
-                true => "pass",
-                false => "error: status 503",
+            let result = if self.cut.contains(&(site, Host::Web(region))) {
+                "silent: timeout"
+            } else if is_missing {
+                "error: status 404"
+            } else if self.web_works[region] && !lacks_writer {
+                "pass"
+            } else {
+                "error: status 503"
             };
             eyes.check(setup.config.checks.name(id), self.web_result[region].unwrap_or(result));
         }

@@ -116,7 +116,8 @@ pub fn compare(
         return Err(format!("EDNS: {:?}, {kind:?} {:?}", edns(ours), edns(theirs)));
     }
     let (asked, _, _) = &ours.questions[0];
-    let (mut ours, mut theirs) = (Reply::from(ours.clone()), Reply::from(theirs.clone()));
+    let mut ours = Reply::from(ours.clone());
+    let mut theirs = Reply::from(theirs.clone());
     if ours.rcode == Rcode::NOERROR && theirs.rcode == Rcode::NXDOMAIN && ends_at_empty_wildcard(case, asked)
     {
         met.insert(Difference::EmptyWildcard);
@@ -140,7 +141,8 @@ pub fn compare(
         return Ok(met);
     }
     if is_long_chain(case.whole) && ours != theirs {
-        let (one, other) = (&ours.sections[ANSWER], &theirs.sections[ANSWER]);
+        let one = &ours.sections[ANSWER];
+        let other = &theirs.sections[ANSWER];
         let parts = one.is_subset(other) || other.is_subset(one);
         // After some more substitutions a growing name becomes too long, for one server earlier than for the other.
         let gives_up = |rcode| matches!(rcode, Rcode::SERVFAIL | Rcode::YXDOMAIN);
@@ -199,7 +201,8 @@ fn is_at_cname(kind: Kind, rtype: RecordType, ours: &Reply, theirs: &Reply) -> b
         Kind::Bind | Kind::Knot => matches!(rtype, RecordType::NSEC | RecordType::RRSIG),
         Kind::Nsd => rtype == RecordType::NSEC3,
     };
-    let (ours_answer, theirs_answer) = (&ours.sections[ANSWER], &theirs.sections[ANSWER]);
+    let ours_answer = &ours.sections[ANSWER];
+    let theirs_answer = &theirs.sections[ANSWER];
     let is_nodata = theirs.rcode == Rcode::NOERROR && types(theirs, AUTHORITY).contains("SOA");
     stops && is_nodata && theirs_answer.is_subset(ours_answer) && theirs_answer != ours_answer
 }
@@ -208,7 +211,8 @@ fn any(ours: &Reply, theirs: &Reply) -> Result<Option<Difference>, String> {
     if ours == theirs {
         return Ok(None);
     }
-    let (one, other) = (types(ours, ANSWER), types(theirs, ANSWER));
+    let one = types(ours, ANSWER);
+    let other = types(theirs, ANSWER);
     if one.contains("DNAME")
         && one.contains("CNAME")
         && ours.sections[ANSWER].is_subset(&theirs.sections[ANSWER])

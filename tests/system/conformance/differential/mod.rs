@@ -92,7 +92,8 @@ fn question(rng: &mut Rng, made: &Made) -> Option<Asked> {
 fn our_answer(table: &Table, asked: &Asked) -> (Message, Reply, usize) {
     let raw = engine(table, &asked.query, asked.over_tcp).expect("it answers");
     let whole_raw = engine(table, &asked.query, true).expect("it answers");
-    let (message, whole) = (Message::read(&raw).unwrap(), Reply::from(Message::read(&whole_raw).unwrap()));
+    let message = Message::read(&raw).unwrap();
+    let whole = Reply::from(Message::read(&whole_raw).unwrap());
     if !asked.over_tcp {
         let reply = Reply::from(message.clone());
         let limit = asked.limit();
@@ -136,7 +137,8 @@ fn agrees_with_knot_nsd_and_bind() {
         });
         for (nth, asked) in questions.iter().enumerate() {
             let (ours, whole, whole_octets) = our_answer(&table, asked);
-            let (rtype, limit) = (asked.rtype, asked.limit());
+            let rtype = asked.rtype;
+            let limit = asked.limit();
             for (peer, answers) in peers.iter().zip(&answers) {
                 compared += 1;
                 let theirs = &answers[nth];

@@ -56,7 +56,8 @@ impl Binder<'_> {
                 && bus.etcd.prefix.starts_with(&sites.prefix)
                 && bus.etcd.endpoints.iter().any(|member| sites.endpoints.contains(member))
             {
-                let (name, prefix) = (&name.value, &sites.prefix);
+                let name = &name.value;
+                let prefix = &sites.prefix;
                 self.diagnostics
                     .error(
                         &place,
@@ -73,14 +74,15 @@ impl Binder<'_> {
     fn reached(&mut self, name: &Placed<String>, agent: spec::RemoteAgent) -> Option<Reached> {
         let ca = agent.ca.as_ref().map(|ca| self.path(ca));
         let is_https = agent.url.as_ref().is_some_and(|url| url.to_ascii_lowercase().starts_with("https:"));
-        if let Some(ca) = agent.ca.as_ref().filter(|_| !is_https) {
+        if !is_https && let Some(ca) = agent.ca.as_ref() {
             self.diagnostics
                 .error(&ca.place, "`ca` needs a `url` that begins with https://")
                 .help("Kafka and etcd have their own `tls: {ca: …}`");
         }
         let (wrong, help) = match agent {
             spec::RemoteAgent { url: Some(url), token: Some(token), kafka: None, etcd: None, .. } => {
-                let (url, token) = (self.url(&url)?.to_string(), self.secret(token.value));
+                let url = self.url(&url)?.to_string();
+                let token = self.secret(token.value);
                 return Some(Reached::Http { url, token, ca });
             }
             spec::RemoteAgent { url: None, token: None, kafka: Some(kafka), etcd: Some(etcd), .. } => {

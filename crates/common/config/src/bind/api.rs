@@ -98,7 +98,9 @@ impl Binder<'_> {
 
     fn check_api_listeners(&mut self, spec: &spec::Api, listen: &spec::Listen) {
         let spec::ApiHttp { tls, require_login } = &spec.http;
-        if let Some(address) = listen.api.as_ref().filter(|_| spec.tls.is_none()) {
+        if spec.tls.is_none()
+            && let Some(address) = listen.api.as_ref()
+        {
             self.diagnostics
                 .error(&address.place, format!("{} needs a certificate", address.value))
                 .help(NAME_A_CERTIFICATE);
@@ -111,13 +113,17 @@ impl Binder<'_> {
                 .warn(&require_login.place, "tokens reach `listen.http` in clear text")
                 .help("add `tls: true`, unless a proxy on this machine terminates TLS");
         }
-        if let Some(oidc) = spec.oidc.as_ref().filter(|_| listen.api.is_none()) {
+        if listen.api.is_none()
+            && let Some(oidc) = spec.oidc.as_ref()
+        {
             self.diagnostics
                 .warn(&oidc.issuer.place, "no listener offers single sign-on")
                 .help("add one, as in `listen: {api: \"0.0.0.0:8443\"}`");
         }
         let is_used = listen.api.is_some() || (listen.http.is_some() && require_login.value);
-        if let Some((name, _)) = spec.credentials.iter().next().filter(|_| !is_used) {
+        if let Some((name, _)) = spec.credentials.iter().next()
+            && !is_used
+        {
             self.diagnostics
                 .warn(&name.place, "no listener accepts these credentials")
                 .help("add one, as in `listen: {api: \"0.0.0.0:8443\"}`");

@@ -42,7 +42,7 @@ impl Binder<'_> {
             self.diagnostics.error(&wrong.place, message);
         }
         let whole = schedule.drill.as_ref().is_some_and(|drill| drill.whole);
-        if let Some(percent) = percent.filter(|_| whole) {
+        if whole && let Some(percent) = percent {
             self.diagnostics
                 .error(&percent.place, "a whole drill moves all clients")
                 .help("leave out `percent`");
@@ -53,7 +53,8 @@ impl Binder<'_> {
             lasts: drill.lasts.map_or(std::time::Duration::from_secs(900), |lasts| lasts.0),
         });
         let if_writer_of = schedule.if_writer_of.as_ref().and_then(|name| self.cluster(name));
-        let (when, place) = (Calendar { at, weekdays, days, except, zone }, schedule.from.place.clone());
+        let when = Calendar { at, weekdays, days, except, zone };
+        let place = schedule.from.place.clone();
         Some(Scheduled { when, from, to, if_writer_of, drill, place })
     }
 
@@ -79,13 +80,15 @@ impl Binder<'_> {
 
 fn days(text: &str) -> Option<(i8, i8)> {
     let (from, to) = text.split_once('-').unwrap_or((text, text));
-    let (from, to) = (from.trim().parse().ok()?, to.trim().parse().ok()?);
+    let from = from.trim().parse().ok()?;
+    let to = to.trim().parse().ok()?;
     (1 <= from && from <= to && to <= 31).then_some((from, to))
 }
 
 fn dates(text: &str) -> Option<(Date, Date)> {
     let (from, to) = text.split_once('/').unwrap_or((text, text));
-    let (from, to): (Date, Date) = (from.trim().parse().ok()?, to.trim().parse().ok()?);
+    let from: Date = from.trim().parse().ok()?;
+    let to: Date = to.trim().parse().ok()?;
     (from <= to).then_some((from, to))
 }
 

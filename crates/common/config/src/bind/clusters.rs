@@ -155,7 +155,9 @@ impl Binder<'_> {
                 .error(&spans.place, "in a cluster that spans regions, only Patroni replaces a lost writer")
                 .help("leave out `unreachable_writer` and the `maximum_lag_…` keys; set `maximum_lag_on_failover` by `patronictl edit-config`");
         }
-        if let Some(key) = own.without_synchronous_standby.as_ref().filter(|_| own.patroni.is_some()) {
+        if own.patroni.is_some()
+            && let Some(key) = own.without_synchronous_standby.as_ref()
+        {
             self.diagnostics
                 .error(&key.place, "Patroni manages the synchronous standbys of this cluster")
                 .help("leave out `without_synchronous_standby`, and use Patroni's `synchronous_mode`");
@@ -370,7 +372,8 @@ impl Binder<'_> {
         if let Some(bound) =
             unattended.map(|failover| failover.maximum_lag.time).filter(|bound| schedule.interval >= *bound)
         {
-            let (interval, bound) = (show_span(schedule.interval), show_span(bound));
+            let interval = show_span(schedule.interval);
+            let bound = show_span(bound);
             self.diagnostics
                 .warn(&place, format!("checks every {interval} cannot show that at most {bound} of writes are lost, so an operator may be asked despite `unreachable_writer: promote`"))
                 .help("make `interval` shorter than `maximum_lag_time_on_failover`");
@@ -532,7 +535,10 @@ impl Binder<'_> {
         };
         const FORM: &str = "write it like \"host=db1.example.com port=5432 user=pointsman dbname=postgres\"";
         let mut host = None;
-        let (mut port, mut user, mut database, mut tls) = (5432, None, None, PostgresTls::Disable);
+        let mut port = 5432;
+        let mut user = None;
+        let mut database = None;
+        let mut tls = PostgresTls::Disable;
         for part in text.value.split_whitespace() {
             let Some((key, value)) = part.split_once('=') else {
                 problem(self, format!("`{part}` is not of the form key=value"), FORM);

@@ -140,7 +140,7 @@ fn zones(tree: &Node) -> HashMap<Name, &Node> {
 fn suspend_tokens(saved: &mut Node, mut current: Node) -> Vec<String> {
     let mut confirmed: HashMap<String, Vec<Node>> = HashMap::new();
     each_token(&mut current, "", &mut |owner, token| {
-        confirmed.entry(owner.to_owned()).or_default().push(token.clone())
+        confirmed.entry(owner.to_owned()).or_default().push(token.clone());
     });
     let mut suspended = Vec::new();
     each_token(saved, "", &mut |owner, token| {
@@ -167,9 +167,10 @@ fn each_token(node: &mut Node, path: &str, visit: &mut dyn FnMut(&str, &mut Node
         Value::List(items) => items.iter_mut().for_each(|item| each_token(item, path, visit)),
         Value::Map(entries) => {
             for (key, value) in entries {
-                match is_inbound && key.text == "token" && value.get("token").is_none() {
-                    true => visit(&owner, value),
-                    false => each_token(value, &format!("{owner}.{}", key.text), visit),
+                if is_inbound && key.text == "token" && value.get("token").is_none() {
+                    visit(&owner, value);
+                } else {
+                    each_token(value, &format!("{owner}.{}", key.text), visit);
                 }
             }
         }

@@ -178,7 +178,8 @@ impl Binder<'_> {
                 return None;
             }
         };
-        let (data, work) = (self.path(&data), self.path(&file.work.value));
+        let data = self.path(&data);
+        let work = self.path(&file.work.value);
         if work.starts_with(&data) || data.starts_with(&work) {
             self.diagnostics
                 .error(&file.work.place, "`work` and the data directory must not contain each other")
@@ -223,7 +224,8 @@ impl Binder<'_> {
                 .error(&slot.place, "this is not the name of a replication slot")
                 .help("use lower-case letters, digits and underscores");
         }
-        let (programs, slot) = (self.path(&programs), slot.map(|slot| slot.value));
+        let programs = self.path(&programs);
+        let slot = slot.map(|slot| slot.value);
         Some(PostgresHost { programs, login: self.writer_login(&login)?, slot })
     }
 

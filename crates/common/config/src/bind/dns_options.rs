@@ -161,7 +161,9 @@ impl Binder<'_> {
         }
         let alike = self.within(&Some(limit.responses_per_second.clone()), 1..=RATE_MAX, 1);
         let all = self.within(&limit.all_per_second, 1..=ALL_MAX, alike * ALL_TO_ALIKE);
-        if let Some(placed) = limit.all_per_second.as_ref().filter(|_| all < alike) {
+        if let Some(placed) = limit.all_per_second.as_ref()
+            && all < alike
+        {
             self.diagnostics
                 .error(&placed.place, format!("{all} is below `responses_per_second`, which is {alike}"))
                 .help(format!("{} or so: a resolver asks for many names at once", alike * ALL_TO_ALIKE));

@@ -88,7 +88,8 @@ impl Binder<'_> {
         let least = timing.keys_known() + timing.data_known().max(timing.ds_known());
         for span in given.into_iter().flatten() {
             if span.value.0 < least {
-                let (short, least) = (show_span(span.value.0), show_span(least));
+                let short = show_span(span.value.0);
+                let least = show_span(least);
                 self.diagnostics
                     .error(&span.place, format!("{short} is shorter than one rollover takes: {least}"))
                     .help("increase the key lifetime, or shorten TTLs, `propagation` and `safety`");

@@ -26,7 +26,8 @@ impl Binder<'_> {
         let check_every = geo.check_every.map_or(CHECK_EVERY, |span| {
             let every = span.value.0;
             if every < CHECK_EVERY_MIN || every > CHECK_EVERY_MAX {
-                let (min, max) = (show_span(CHECK_EVERY_MIN), show_span(CHECK_EVERY_MAX));
+                let min = show_span(CHECK_EVERY_MIN);
+                let max = show_span(CHECK_EVERY_MAX);
                 let given = show_span(every);
                 self.diagnostics.error(&span.place, format!("{given} is not between {min} and {max}"));
             }

@@ -35,7 +35,8 @@ impl Binder<'_> {
                 .help("give the regions `kubernetes: {kubeconfig: …}`");
         }
         for region in &regions {
-            let (name, region) = (self.regions.name(*region), &self.regions[*region]);
+            let name = self.regions.name(*region);
+            let region = &self.regions[*region];
             if region.kubernetes.is_none() {
                 self.diagnostics
                     .error(&spec.place, format!("region `{name}` has no Kubernetes cluster to watch"))
@@ -58,7 +59,8 @@ impl Binder<'_> {
                     .help("add it to `global_services.regions`, or remove the addresses");
             }
         }
-        let (gateways, public) = (spec.gateways.iter(), spec.public_addresses.iter());
+        let gateways = spec.gateways.iter();
+        let public = spec.public_addresses.iter();
         GlobalServices {
             regions,
             gateways: gateways.map(|(name, it)| (name.value.clone(), self.shared_gateway(it))).collect(),
@@ -129,7 +131,7 @@ impl Binder<'_> {
                 .help("add its zone under `zones:`");
             return;
         };
-        let parent = name.value.parent().filter(|_| name.value.is_wildcard());
+        let parent = if name.value.is_wildcard() { name.value.parent() } else { None };
         let below = zones.iter().filter(|zone| {
             zone.name != own.name && parent.as_ref().is_some_and(|parent| zone.name.is_at_or_under(parent))
         });
@@ -155,7 +157,8 @@ pub(super) fn is_label(text: &str) -> bool {
 pub fn declared_service(config: &Config, routing: &serde_json::Value) -> Result<Service, String> {
     let environment =
         Environment { directory: "/".into(), state: None, runtime: None, processors: 1, site: None };
-    let (tree, mut diagnostics) = (node(routing), Diagnostics::default());
+    let tree = node(routing);
+    let mut diagnostics = Diagnostics::default();
     let mut is_in_policy = false;
     let service = read::<spec::DeclaredRouting>(&tree, &mut diagnostics).and_then(|spec| {
         let mut binder = Binder::new(&tree, &environment, &mut diagnostics);

@@ -83,7 +83,8 @@ pub(super) fn merge(
         let keys = tree.get(section).into_iter().flat_map(Node::keys);
         defined.extend(keys.map(|key| ((section.to_owned(), key.text.clone()), key.place.clone())));
     }
-    let (mut bytes, mut is_complete) = (0, true);
+    let mut bytes = 0;
+    let mut is_complete = true;
     for (nth, Placed { value: directory, place }) in directories.iter().enumerate() {
         let files = match read_directory(directory) {
             Ok(files) => files,

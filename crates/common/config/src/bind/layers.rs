@@ -110,8 +110,9 @@ impl Binder<'_> {
                 .help("list targets that are independent of your regions, such as public resolvers");
         }
         let wanted = at_least.as_ref().map_or(count / 2 + 1, |at_least| at_least.value);
-        if let Some(at_least) =
-            at_least.filter(|_| self.diagnostics.errors() == errors_before && !(1..=count).contains(&wanted))
+        if let Some(at_least) = at_least
+            && self.diagnostics.errors() == errors_before
+            && !(1..=count).contains(&wanted)
         {
             self.diagnostics
                 .error(&at_least.place, format!("`at_least: {wanted}` is out of range for {count} anchors"))

@@ -12,7 +12,8 @@ use crate::spec;
 impl Binder<'_> {
     pub(super) fn listen(&mut self, listen: &spec::Listen, certificate: Option<&CertificateFiles>) -> Listen {
         // Addresses in use: two listeners cannot share a TCP port, nor a UDP port.
-        let (mut tcp, mut udp) = (Vec::new(), Vec::new());
+        let mut tcp = Vec::new();
+        let mut udp = Vec::new();
         let dns = self.claimed(&listen.dns, &mut [&mut tcp, &mut udp]);
         let tls = self.claimed(&listen.tls, &mut [&mut tcp]);
         let https = self.claimed(&listen.https, &mut [&mut tcp]);

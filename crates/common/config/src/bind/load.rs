@@ -63,10 +63,12 @@ impl Binder<'_> {
     }
 
     fn load_stale_after(&mut self, span: Duration, place: &SourceSpan, interval: Duration) -> Duration {
-        let (shown, every) = (show_span(span), show_span(interval));
+        let shown = show_span(span);
+        let every = show_span(interval);
         let help = "allow for several intervals, and for the time between Prometheus's scrapes";
         if !Load::STALE_AFTER.contains(&span) {
-            let (least, most) = (show_span(*Load::STALE_AFTER.start()), show_span(*Load::STALE_AFTER.end()));
+            let least = show_span(*Load::STALE_AFTER.start());
+            let most = show_span(*Load::STALE_AFTER.end());
             self.diagnostics.error(place, format!("{shown} is not between {least} and {most}"));
         } else if span <= interval {
             self.diagnostics

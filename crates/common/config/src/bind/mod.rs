@@ -346,7 +346,8 @@ impl<'a> Binder<'a> {
     ) -> usize {
         let Some(value) = value else { return default };
         if !allowed.contains(&value.value) {
-            let (low, high) = (allowed.start(), allowed.end());
+            let low = allowed.start();
+            let high = allowed.end();
             self.diagnostics.error(&value.place, format!("{} is not between {low} and {high}", value.value));
             return default;
         }
@@ -585,7 +586,8 @@ mod tests {
     /// With `ProtectSystem=strict` in the systemd unit, the daemon can write nowhere else.
     #[test]
     fn the_example_keeps_its_state_where_the_unit_has_a_directory_for_it() {
-        let (state, runtime) = (Path::new("/var/lib/pointsman"), Path::new("/run/pointsman"));
+        let state = Path::new("/var/lib/pointsman");
+        let runtime = Path::new("/run/pointsman");
         let environment = Environment {
             directory: "/etc/pointsman".into(),
             state: Some(state.into()),

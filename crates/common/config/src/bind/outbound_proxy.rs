@@ -29,7 +29,8 @@ impl Binder<'_> {
                 None
             }
         };
-        let (mut direct_domains, mut direct_networks) = (Vec::new(), Vec::new());
+        let mut direct_domains = Vec::new();
+        let mut direct_networks = Vec::new();
         for Placed { value, place } in spec.except {
             let domain = value.trim_start_matches("*.").trim_matches('.');
             let is_domain = domain.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_.".contains(&it))

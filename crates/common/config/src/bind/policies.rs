@@ -357,12 +357,11 @@ impl Binder<'_> {
                 [(&mut prefix.ipv4, given.ipv4, 32), (&mut prefix.ipv6, given.ipv6, 128)]
             {
                 let Some(given) = given else { continue };
-                match (1..=max).contains(&given.value) {
-                    true => *bits = given.value,
-                    false => {
-                        let message = format!("/{} is not between /1 and /{max}", given.value);
-                        self.diagnostics.error(&given.place, message);
-                    }
+                if (1..=max).contains(&given.value) {
+                    *bits = given.value;
+                } else {
+                    let message = format!("/{} is not between /1 and /{max}", given.value);
+                    self.diagnostics.error(&given.place, message);
                 }
             }
         }

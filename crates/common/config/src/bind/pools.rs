@@ -89,7 +89,7 @@ impl Binder<'_> {
             let earlier = std::mem::take(self.diagnostics);
             let check = self.pool_check(&spec.check, region, address, host);
             let found = std::mem::replace(self.diagnostics, earlier);
-            let check = check.filter(|_| !found.fatal());
+            let check = if found.fatal() { None } else { check };
             if members.is_empty() || check.is_none() {
                 self.diagnostics.extend(found);
             }
@@ -227,7 +227,7 @@ fn fill_in(node: &mut Node, address: IpAddr, host: &str) -> bool {
         }
         Value::List(items) => items.iter_mut().for_each(|item| has_address |= fill_in(item, address, host)),
         Value::Map(entries) => {
-            entries.iter_mut().for_each(|(_, value)| has_address |= fill_in(value, address, host))
+            entries.iter_mut().for_each(|(_, value)| has_address |= fill_in(value, address, host));
         }
         _ => {}
     }

@@ -237,10 +237,7 @@ fn has_no_records(records: &spec::Records) -> bool {
 }
 
 fn given_once(given: &mut Records, rtype: RecordType, text: &str, rdata: &[u8]) -> Result<(), String> {
-    match given.add(rtype, rdata) {
-        true => Ok(()),
-        false => Err(format!("{text} is listed twice")),
-    }
+    if given.add(rtype, rdata) { Ok(()) } else { Err(format!("{text} is listed twice")) }
 }
 
 fn address<A: FromStr>(text: &str, family: &str) -> Result<A, String> {

@@ -30,7 +30,8 @@ impl Binder<'_> {
                 .help("remove it: `${activate}` is the region that returned, and `${deactivate}` has the writer");
         }
         let trigger: spec::ReturnTrigger = read(node, self.diagnostics)?;
-        let (region, cluster) = (self.region(&trigger.region), self.cluster(&trigger.returns));
+        let region = self.region(&trigger.region);
+        let cluster = self.cluster(&trigger.returns);
         Some(ReturnTrigger {
             region: region?,
             cluster: cluster?,
@@ -42,7 +43,9 @@ impl Binder<'_> {
 
     /// A workflow runs once at a time, so a workflow with both kinds of trigger could delay its own failover.
     pub(super) fn refuse_mixed_triggers(&mut self, workflow: &WorkflowUse) {
-        if let Some(trigger) = workflow.returns.first().filter(|_| !workflow.when.is_empty()) {
+        if !workflow.when.is_empty()
+            && let Some(trigger) = workflow.returns.first()
+        {
             self.diagnostics
                 .error(&trigger.place, "a workflow cannot have triggers with both `turns` and `returns`")
                 .help("use one workflow file for each kind of trigger");

@@ -99,7 +99,8 @@ impl Binder<'_> {
                 .error(place, format!("an interval of {} is not between 50ms and 1h", show_span(interval)));
         }
         if timeout.is_zero() || timeout > interval {
-            let (timeout, interval) = (show_span(timeout), show_span(interval));
+            let timeout = show_span(timeout);
+            let interval = show_span(interval);
             self.diagnostics
                 .error(place, format!("a timeout of {timeout} does not fit into an interval of {interval}"))
                 .help("a probe must be over before the next one starts");
@@ -155,7 +156,8 @@ impl Binder<'_> {
         };
         let gap = retry.value.0;
         if gap < INTERVAL_MIN || gap > interval {
-            let (gap, interval) = (show_span(gap), show_span(interval));
+            let gap = show_span(gap);
+            let interval = show_span(interval);
             self.diagnostics
                 .error(&retry.place, format!("a retry_interval of {gap} is not between 50ms and the interval, {interval}"))
                 .help("`retry_interval` is the delay after a result that contradicts the verdict; a value equal to \

@@ -29,7 +29,9 @@ impl Binder<'_> {
             self.validate_name(&name, "a service");
             for owner in &service.names {
                 let zone = zones.iter().find(|zone| owner.value.is_at_or_under(&zone.name));
-                if let Some(zone) = zone.filter(|_| !service.publish.has_dns()) {
+                if let Some(zone) = zone
+                    && !service.publish.has_dns()
+                {
                     let message =
                         format!("{} is in the zone {}, but would get no answers", owner.value, zone.name);
                     self.diagnostics.error(&owner.place, message).help(
@@ -112,7 +114,7 @@ impl Binder<'_> {
             }
         }
         let leads = answers.values().any(|records| records.set(RecordType::CNAME).is_some());
-        if let Some(kind) = first_multi_region_policy(&policy).filter(|_| leads) {
+        if leads && let Some(kind) = first_multi_region_policy(&policy) {
             let message = format!("`{kind}` would give several CNAMEs, and a name has one at most");
             self.diagnostics.error(&service.policy.place, message).help("use `weighted`, or give addresses");
         }
@@ -121,16 +123,18 @@ impl Binder<'_> {
         let are_read = self.diagnostics.errors() == errors_before;
         // If all regions are answered together, the records of one make up for what another lacks.
         let is_together = matches!(&policy, Policy::All(parts) if parts.iter().all(|part| matches!(part, Policy::Region(_))));
-        for (region, _) in service.answers.iter().filter(|_| are_read && !is_together) {
-            let id = self.regions.id(region).filter(|id| regions.contains(id));
-            let Some(given) = id.and_then(|id| answers.get(&id)) else { continue };
-            // Which families an alias target has is not known here.
-            let is_certain =
-                |rtype: RecordType| aliases.is_empty() || !matches!(rtype, RecordType::A | RecordType::AAAA);
-            let lacks = missing_record_types(given, &regions, &answers);
-            for (rtype, giver) in lacks.into_iter().filter(|(rtype, _)| is_certain(*rtype)) {
-                let giver = self.regions.name(giver).clone();
-                self.diagnostics
+        if are_read && !is_together {
+            for (region, _) in service.answers.iter() {
+                let id = self.regions.id(region).filter(|id| regions.contains(id));
+                let Some(given) = id.and_then(|id| answers.get(&id)) else { continue };
+                // Which families an alias target has is not known here.
+                let is_certain = |rtype: RecordType| {
+                    aliases.is_empty() || !matches!(rtype, RecordType::A | RecordType::AAAA)
+                };
+                let lacks = missing_record_types(given, &regions, &answers);
+                for (rtype, giver) in lacks.into_iter().filter(|(rtype, _)| is_certain(*rtype)) {
+                    let giver = self.regions.name(giver).clone();
+                    self.diagnostics
                     .warn(
                         &region.place,
                         format!(
@@ -141,6 +145,7 @@ impl Binder<'_> {
                     .help(
                         "queries for that type get an empty answer there: give every region the same record types",
                     );
+                }
             }
         }
         let layers = self.service_layers(name, std::mem::take(&mut service.layers), &regions);

@@ -72,7 +72,8 @@ impl Binder<'_> {
             (schedule.rising() * schedule.rise, id)
         });
         if let Some((takes, check)) = recoveries.min().filter(|(takes, _)| *takes >= limit) {
-            let (name, takes) = (self.checks.name(check), show_span(takes));
+            let name = self.checks.name(check);
+            let takes = show_span(takes);
             self.diagnostics
                 .warn(
                     &span.place,

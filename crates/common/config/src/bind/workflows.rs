@@ -261,7 +261,8 @@ impl Binder<'_> {
             }
         };
         let to = mail.to.value.iter().map(|address| address.value.clone()).collect();
-        let (server, from) = (self.host_port(&mail.server)?, mail.from.value.clone());
+        let server = self.host_port(&mail.server)?;
+        let from = mail.from.value.clone();
         Some(MailServer { server, tls: mail.tls, login, from, to })
     }
 

@@ -104,7 +104,9 @@ impl Binder<'_> {
                 dynamic_names: dynamic_names.map_or(DynamicNames::default(), |dynamic| dynamic.value),
                 unsigned: zone.transfer.unsigned,
             };
-            if let Some(dnssec) = dnssec.as_ref().filter(|_| !transfer.allow.is_empty() && !transfer.unsigned)
+            if let Some(dnssec) = dnssec.as_ref()
+                && !transfer.allow.is_empty()
+                && !transfer.unsigned
             {
                 self.diagnostics
                     .warn(
@@ -149,7 +151,9 @@ impl Binder<'_> {
     }
 
     fn views(&mut self, views: Entries<Placed<PathBuf>>, transfer: &spec::Transfer) -> Vec<ViewFile> {
-        if let Some((label, _)) = views.0.first().filter(|_| !transfer.allow.is_empty()) {
+        if !transfer.allow.is_empty()
+            && let Some((label, _)) = views.0.first()
+        {
             self.diagnostics
                 .warn(&label.place, "secondary servers do not receive the records of views")
                 .help("they answer all clients with the common records; point the view's clients at this server only");

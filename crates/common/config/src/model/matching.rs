@@ -81,11 +81,10 @@ impl JsonTest {
                 other => test.holds(other.to_string().as_bytes()),
             },
         };
-        match holds {
-            true => Ok(()),
-            false => {
-                Err(format!("`{place}` is {}, wanted {}", shown(found.to_string().as_bytes()), self.wanted()))
-            }
+        if holds {
+            Ok(())
+        } else {
+            Err(format!("`{place}` is {}, wanted {}", shown(found.to_string().as_bytes()), self.wanted()))
         }
     }
 

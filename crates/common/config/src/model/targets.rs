@@ -58,8 +58,8 @@ impl Config {
             layer.deciding().map(|id| format!("{:?}", self.checks[id].kind)).collect()
         };
         self.regions[region].layers.iter().find_map(|(layer, own)| {
-            let (server, own) =
-                (own.deciding().find_map(|id| self.checks[id].kind.address())?, identity(own));
+            let server = own.deciding().find_map(|id| self.checks[id].kind.address())?;
+            let own = identity(own);
             let mut others = self.regions.iter().filter(|(id, _)| *id != region);
             Some((
                 others.find(|(_, other)| other.layers.get(layer).is_some_and(|it| identity(it) == own))?.0,

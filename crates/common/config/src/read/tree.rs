@@ -292,9 +292,8 @@ impl<'de> SeqAccess<'de> for Items<'_> {
         let Some(node) = self.items.get(self.position) else { return Ok(None) };
         let segment = PathSegment::Item(self.position);
         self.position += 1;
-        seed.deserialize(At { node }).map(Some).map_err(|fault| match self.lone {
-            true => fault.at(&node.place),
-            false => fault.inside(segment, &node.place),
+        seed.deserialize(At { node }).map(Some).map_err(|fault| {
+            if self.lone { fault.at(&node.place) } else { fault.inside(segment, &node.place) }
         })
     }
 }
@@ -372,13 +371,14 @@ impl<'de> VariantAccess<'de> for Body<'_> {
         if self.body.is_none() {
             // Try an empty mapping: all of its settings may have defaults.
             let empty = Node { place: self.place.clone(), value: Value::Null };
-            return seed.deserialize(At { node: &empty }).map_err(|fault| match fault.missing {
-                true => {
+            return seed.deserialize(At { node: &empty }).map_err(|fault| {
+                if fault.missing {
                     let mut needs = Fault::new(format!("`{}` needs settings of its own", self.kind));
                     needs.help = Some(format!("{}: write `{{{}: {{…}}}}`", fault.message, self.kind));
                     needs.at(&self.place)
+                } else {
+                    fault.at(&self.place)
                 }
-                false => fault.at(&self.place),
             });
         }
         let node = self.node()?;

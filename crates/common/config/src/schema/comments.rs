@@ -137,7 +137,7 @@ fn with_examples(reference: &str) -> String {
     let lines = reference.lines().map(|line| {
         let text = line.strip_prefix("# ");
         is_example = text.is_some_and(|text| is_only_example(text) || (is_example && text.starts_with(' ')));
-        text.filter(|_| is_example).unwrap_or(line)
+        if is_example { text.unwrap_or(line) } else { line }
     });
     lines.collect::<Vec<_>>().join("\n")
 }

@@ -17,7 +17,8 @@ pub fn of_config(reference: &str) -> Value {
 
 /// The schema of a file in an included directory. `reference`: as for [`of_config`].
 pub fn of_included(reference: &str) -> Value {
-    let (mut file, definitions) = (shape_of::<spec::File>(forms), definitions());
+    let mut file = shape_of::<spec::File>(forms);
+    let definitions = definitions();
     let writer = Writer { descriptions: Descriptions::read(reference, &file, &definitions) };
     let fields = file.fields_mut().iter().filter(|field| INCLUDED_KEYS.contains(&field.key));
     let included = Shape::Record(Record { fields: fields.cloned().collect(), closed: true });

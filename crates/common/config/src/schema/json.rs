@@ -45,7 +45,8 @@ impl Writer {
             return schema;
         }
         // One schema with several types gives clearer errors than alternatives do.
-        match schema.get("type").filter(|_| schema.get("enum").is_none()).cloned() {
+        let kinds = if schema.get("enum").is_none() { schema.get("type") } else { None };
+        match kinds.cloned() {
             Some(Value::Array(kinds)) => schema["type"] = [kinds, vec![json!("null")]].concat().into(),
             Some(kind) => schema["type"] = json!([kind, "null"]),
             None => return any_of(vec![schema, json!({"type": "null"})]),

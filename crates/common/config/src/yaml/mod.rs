@@ -174,8 +174,11 @@ fn parse_fully(source: &Arc<SourceText>) -> Result<Node, Diagnostics> {
             let noticed = error.location().map_or_else(|| SourceSpan::whole(source), |at| place(source, at));
             let message = plain_message(&error);
             // A duplicate key is wrong right where the parser noticed it.
-            let began =
-                begins(source.text(), noticed.span().start).filter(|_| !message.starts_with("duplicate"));
+            let began = if message.starts_with("duplicate") {
+                None
+            } else {
+                begins(source.text(), noticed.span().start)
+            };
             let mut diagnostics = Diagnostics::default();
             match began {
                 Some(SyntaxError { at, message, help }) => {

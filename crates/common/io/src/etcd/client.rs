@@ -79,8 +79,8 @@ impl Client {
     /// that a member that has recovered is used without waiting for another one to time out.
     pub async fn connect(options: &EtcdStore) -> Result<Self, EtcdError> {
         let attempt = |nth: usize, wait: Duration| {
-            let (options, url) =
-                (options.clone(), options.endpoints[nth].as_str().trim_end_matches('/').to_owned());
+            let url = options.endpoints[nth].as_str().trim_end_matches('/').to_owned();
+            let options = options.clone();
             async move {
                 tokio::time::sleep(wait).await;
                 (nth, Self::connect_with_quorum(&options, url).await)

@@ -168,8 +168,8 @@ mod tests {
     use crate::TrustFiles;
 
     fn asked(method: Method, headers: &[(&'static str, &'static str)]) -> String {
-        let (url, trust) =
-            ("http://shop.example:8080/health?deep=1#x".parse().unwrap(), TrustFiles::default());
+        let url = "http://shop.example:8080/health?deep=1#x".parse().unwrap();
+        let trust = TrustFiles::default();
         let mut request = Request::new(method, &url, &trust);
         for (name, value) in headers {
             request.headers.append(*name, HeaderValue::from_static(value));

@@ -28,7 +28,8 @@ pub(super) enum Framing {
 impl Framing {
     /// The framing of an HTTP/1 answer; `None` unless the server keeps the connection open after it.
     pub(super) fn of(method: &Method, exchange: &Exchange) -> Option<Self> {
-        let (headers, status) = (&exchange.answer.headers, exchange.answer.status);
+        let headers = &exchange.answer.headers;
+        let status = exchange.answer.status;
         let persists = exchange.version == Version::HTTP_11 || has_token(headers, &CONNECTION, "keep-alive");
         if !persists || has_token(headers, &CONNECTION, "close") || status.is_informational() {
             return None;
@@ -123,7 +124,9 @@ mod tests {
                 Answer { status: StatusCode::OK, headers: headers.collect(), body: "".into(), cut: false };
             Framing::of(&method, &Exchange { answer, trailers: None, version })
         };
-        let (length, old, new) = (("content-length", "2"), Version::HTTP_10, Version::HTTP_11);
+        let length = ("content-length", "2");
+        let old = Version::HTTP_10;
+        let new = Version::HTTP_11;
         assert_eq!(of(Method::GET, new, &[length]), Some(Framing::Length(2)));
         assert_eq!(of(Method::HEAD, new, &[length]), Some(Framing::Length(0)));
         assert_eq!(of(Method::GET, new, &[("transfer-encoding", "Chunked"), length]), Some(Framing::Chunked));

@@ -121,7 +121,8 @@ where
     let message = message(request, Version::HTTP_11, offer.is_some())?;
     // The bytes kept of an answer are limited in `read`; the bytes received are limited by the deadline only.
     let (stream, meter) = Metered::new(stream, u64::MAX);
-    let (stream, peer) = (TokioIo::new(stream.closing(request.close)), contact.peer);
+    let stream = TokioIo::new(stream.closing(request.close));
+    let peer = contact.peer;
     let talk = async {
         let (mut sender, connection) = hyper::client::conn::http1::Builder::new()
             .max_buf_size(HEADER_BYTES_MAX)
@@ -152,7 +153,8 @@ where
 {
     let message = message(request, Version::HTTP_2, offer.is_some())?;
     let (stream, meter) = Metered::new(Parting::new(stream, offer.is_some()), u64::MAX);
-    let (stream, peer) = (TokioIo::new(stream.closing(request.close)), contact.peer);
+    let stream = TokioIo::new(stream.closing(request.close));
+    let peer = contact.peer;
     let executor = ScopedExecutor::default();
     let talk = async {
         let (mut sender, connection) = hyper::client::conn::http2::Builder::new(executor.clone())
@@ -254,10 +256,12 @@ fn failure_of(error: &hyper::Error, peer: &HostPort, heard: bool, what: &str) ->
         return Failure::of_tls(tls, peer);
     }
     let closed = error.is_incomplete_message() || error.is_closed() || error.is_canceled();
-    match closed {
-        true if heard => Failure::rubbish(format!("{peer} broke off in the middle of its answer")),
-        true => Failure::refused(format!("{peer} closed the connection without an answer")),
-        false => Failure::of_talk(error, peer, heard),
+    if !closed {
+        Failure::of_talk(error, peer, heard)
+    } else if heard {
+        Failure::rubbish(format!("{peer} broke off in the middle of its answer"))
+    } else {
+        Failure::refused(format!("{peer} closed the connection without an answer"))
     }
 }
 
@@ -271,7 +275,8 @@ fn message(
     version: Version,
     holds: bool,
 ) -> Result<hyper::Request<Full<Bytes>>, Failure> {
-    let (target, host) = (target(request.url), host(request.url));
+    let target = target(request.url);
+    let host = host(request.url);
     let uri = |text: &str| text.parse().map_err(|_| unusable(request));
     let mut message = hyper::Request::new(Full::new(request.body.clone()));
     *message.method_mut() = request.method.clone();
@@ -301,10 +306,11 @@ async fn read(
     request: &Request<'_>,
 ) -> Result<(Exchange, Incoming), hyper::Error> {
     let (head, mut body) = answer.into_parts();
-    let (bytes_max, sink) =
-        (request.body_bytes_max, request.sink.as_ref().filter(|_| head.status.is_success()));
+    let bytes_max = request.body_bytes_max;
+    let sink = if head.status.is_success() { request.sink.as_ref() } else { None };
     let mut read = Vec::new();
-    let (mut cut, mut trailers) = (false, None);
+    let mut cut = false;
+    let mut trailers = None;
     while bytes_max > 0 && !cut {
         let Some(frame) = body.frame().await else { break };
         match (frame?.into_data(), sink) {
@@ -318,6 +324,8 @@ async fn read(
             (Err(frame), _) => trailers = frame.into_trailers().ok(),
         }
     }
-    let (status, headers, version) = (head.status, head.headers, head.version);
+    let status = head.status;
+    let headers = head.headers;
+    let version = head.version;
     Ok((Exchange { answer: Answer { status, headers, body: read.into(), cut }, trailers, version }, body))
 }

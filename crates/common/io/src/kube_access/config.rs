@@ -343,9 +343,10 @@ async fn issue(
     home: &Path,
     deadline: Deadline,
 ) -> Result<Issued, Failure> {
-    let command = match exec.command.contains('/') {
-        true => home.join(&exec.command).display().to_string(),
-        false => exec.command.clone(),
+    let command = if exec.command.contains('/') {
+        home.join(&exec.command).display().to_string()
+    } else {
+        exec.command.clone()
     };
     let wrong = |why: String| Failure::unmeasured(format!("no credentials for Kubernetes: {why}"));
     let mut about = serde_json::json!({

@@ -20,7 +20,7 @@ pub(crate) struct Lane(String);
 
 impl Lane {
     pub fn of(server: &Url, method: &Method, path: &str) -> Self {
-        let path = path.split('?').next().filter(|_| method == Method::GET);
+        let path = if method == Method::GET { path.split('?').next() } else { None };
         Self(format!("{server} {}", path.unwrap_or_default()))
     }
 }
@@ -30,7 +30,8 @@ pub(crate) struct Throttle(Arc<Mutex<HashMap<Lane, Mono>>>);
 
 impl Throttle {
     pub(crate) fn delay(&self, lane: Lane, seconds: Option<u64>) {
-        let (mut lanes, now) = (self.0.lock().unwrap_or_else(PoisonError::into_inner), Clock.mono());
+        let mut lanes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = Clock.mono();
         lanes.retain(|_, until| *until > now);
         lanes.insert(lane, now + Duration::from_secs(seconds.unwrap_or(1).clamp(1, SECONDS_MAX)));
     }

@@ -269,13 +269,14 @@ async fn call_with_access(
     request: Call<'_>,
     contact: &mut Contact,
 ) -> Result<(Arc<Api>, Bytes), ApiError> {
-    let (access, mut may_repeat) = (net.kubernetes.of(cluster), true);
+    let access = net.kubernetes.of(cluster);
+    let mut may_repeat = true;
     loop {
         let api = access.api(cluster, contact.deadline()).await?;
         match api.send(net, request.clone(), contact).await {
             // The token was revoked, or had no known expiry.
             Err(why) if why.is(StatusCode::UNAUTHORIZED) && may_repeat && access.refused(&api) => {
-                may_repeat = false
+                may_repeat = false;
             }
             result => return Ok((api, result?)),
         }

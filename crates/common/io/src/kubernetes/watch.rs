@@ -84,7 +84,8 @@ pub async fn list(
     path: &str,
     each: &mut (dyn FnMut(&str) + Send),
 ) -> Result<String, ApiError> {
-    let (mut limit, mut next) = (PAGE_OBJECTS, String::new());
+    let mut limit = PAGE_OBJECTS;
+    let mut next = String::new();
     loop {
         let query = with_query(path, &[("limit", &limit.to_string()), ("continue", &next)]);
         let body = match call(net, cluster, Call::get(&query), &mut Contact::new(PAGE_TIME_MAX)).await {

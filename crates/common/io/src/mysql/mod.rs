@@ -123,7 +123,9 @@ impl fmt::Debug for Session {
 impl Session {
     /// Ends the session, or leaves it open and idle if `net` holds connections.
     pub fn finish(self, contact: &Contact, net: &Net) {
-        if let Some(offer) = net.offer().filter(|_| !self.unanswered) {
+        if !self.unanswered
+            && let Some(offer) = net.offer()
+        {
             offer.hold(contact.peer, crate::held::closed(self.wire));
         }
     }
@@ -164,7 +166,8 @@ impl Session {
             return Err(session.server_error(&packet, classify_login));
         }
         let greeting = Greeting::parse(&packet).ok_or_else(|| session.invalid_response())?;
-        (session.id, session.version) = (greeting.id, greeting.version.clone());
+        session.id = greeting.id;
+        session.version = greeting.version.clone();
         let mut flags = LONG_PASSWORD | PROTOCOL_41 | TRANSACTIONS | SECURE_CONNECTION | PLUGIN_AUTH;
         if let Some(trust) = &trusted {
             if greeting.flags & SSL == 0 {

@@ -141,8 +141,8 @@ impl<'a> Info<'a> {
     fn state(&self, record: Option<String>) -> Option<ServerState> {
         let is_replica = self.text("role")? != "master";
         let has_source = is_replica && self.text("master_port")? != NO_SOURCE[1];
-        let source = match has_source {
-            true => Some(Source {
+        let source = if has_source {
+            Some(Source {
                 address: HostPort {
                     host: self.text("master_host")?.to_owned(),
                     port: self.text("master_port")?.parse().ok()?,
@@ -151,8 +151,9 @@ impl<'a> Info<'a> {
                     Duration::from_secs(self.number("master_last_io_seconds_ago").unwrap_or_default())
                 }),
                 copying: self.number("master_sync_in_progress") == Some(1),
-            }),
-            false => None,
+            })
+        } else {
+            None
         };
         let role = match (is_replica, has_source) {
             (false, _) => ServerRole::Primary,
@@ -193,9 +194,11 @@ impl<'a> Info<'a> {
             return Some(Offsets { current: stream("run_id", 0)?, previous: None });
         }
         // Without a backlog, writes do not advance the offset, so it does not show how far the server has diverged.
-        let previous = (self.number("second_repl_offset"))
-            .filter(|_| self.number("repl_backlog_active") == Some(1))
-            .and_then(|next| stream("master_replid2", next.checked_sub(1)?));
+        let previous = if self.number("repl_backlog_active") == Some(1) {
+            self.number("second_repl_offset").and_then(|next| stream("master_replid2", next.checked_sub(1)?))
+        } else {
+            None
+        };
         Some(Offsets { current: stream("master_replid", offset)?, previous })
     }
 }

@@ -50,9 +50,10 @@ pub struct Whoami {
 impl Whoami {
     pub(super) fn of(api: &Api, name: &str, credential: &ApiCredential) -> Self {
         let ApiCredential { holder, is_program, expires, roles, proof: _ } = credential;
-        let identity = match is_program {
-            true => Identity::Program { name: holder.clone(), credential: name.to_owned() },
-            false => Identity::Person { name: holder.clone(), credential: name.to_owned() },
+        let identity = if *is_program {
+            Identity::Program { name: holder.clone(), credential: name.to_owned() }
+        } else {
+            Identity::Person { name: holder.clone(), credential: name.to_owned() }
         };
 
         Self {
@@ -146,9 +147,10 @@ impl Caller {
 
 /// A name that looks like the holder of a credential gets square brackets, so that it misleads no reader either.
 fn local_owner(claimed: &str, uid: Option<u32>) -> String {
-    let name = match claimed.contains("credential ") || claimed.contains("unlinked, ") {
-        true => claimed.replace('(', "[").replace(')', "]"),
-        false => claimed.to_owned(),
+    let name = if claimed.contains("credential ") || claimed.contains("unlinked, ") {
+        claimed.replace('(', "[").replace(')', "]")
+    } else {
+        claimed.to_owned()
     };
     match uid {
         Some(uid) => Identity::Local { name, uid }.to_string(),

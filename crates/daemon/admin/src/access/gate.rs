@@ -101,7 +101,8 @@ pub(crate) async fn check(
     mut request: Request,
     next: Next,
 ) -> Response {
-    let (method, uri) = (request.method().clone(), request.uri().clone());
+    let method = request.method().clone();
+    let uri = request.uri().clone();
     let is_cross_site = gate.locate(&mut connection, request.headers()) && !method.is_safe();
     request.extensions_mut().insert(connection.clone());
     request.extensions_mut().insert(Arc::clone(&gate));
@@ -236,8 +237,10 @@ impl Gate {
 
     /// A token takes precedence over a cookie, and both over a certificate, which a browser may send without being asked to.
     async fn log_in(&self, headers: &HeaderMap, connection: &Connection) -> Result<Caller, Denied> {
-        let (config, now) = (self.handle.config(), Clock.now());
-        if let Some(cookie) = self.cookie(headers).filter(|_| bearer(headers).is_none())
+        let config = self.handle.config();
+        let now = Clock.now();
+        if let Some(cookie) = self.cookie(headers)
+            && bearer(headers).is_none()
             && let Some(session) = self.sessions.find(cookie)
         {
             let current = session
@@ -265,16 +268,16 @@ impl Gate {
                 ));
             }
         };
-        found.and_then(|holder| self.unless_revoked(holder)).map(Caller::Remote).map_err(|denied| match self
-            .throttle()
-            .note_failure(connection.address, now.mono)
-        {
-            true => Denied {
-                reason: Reason::Throttled,
-                detail: format!("too many failed logins from this address; {}", denied.detail),
-                ..denied
-            },
-            false => denied,
+        found.and_then(|holder| self.unless_revoked(holder)).map(Caller::Remote).map_err(|denied| {
+            if self.throttle().note_failure(connection.address, now.mono) {
+                Denied {
+                    reason: Reason::Throttled,
+                    detail: format!("too many failed logins from this address; {}", denied.detail),
+                    ..denied
+                }
+            } else {
+                denied
+            }
         })
     }
 
@@ -287,8 +290,10 @@ impl Gate {
         let (person, credential) = owner.as_deref().map(Actor::person_and_credential).unzip();
         let site = &self.handle.config().site.name;
         // Both can contain the client's text.
-        let (request, detail) = (shortened(request), shortened(&denied.detail));
-        let (request, detail) = (legible(&request), legible(&detail));
+        let request = shortened(request);
+        let detail = shortened(&denied.detail);
+        let request = legible(&request);
+        let detail = legible(&detail);
         warn!(
             event = "api.denied", why, %client, owner = owner.as_deref(), person, credential, site, unlogged,
             "{request} from {client} is denied: {detail}"

@@ -31,9 +31,11 @@ pub(super) fn client(peer: IpAddr, headers: &HeaderMap, proxies: &[Prefix]) -> I
 /// Browsers send a client certificate with the requests of any page, and a cookie with those of a sibling domain. Other
 /// clients send neither header.
 pub(super) fn is_cross_site(headers: &HeaderMap, has_tls: bool, is_proxied: bool) -> bool {
-    let host = headers.get("x-forwarded-host").filter(|_| is_proxied).or(headers.get(header::HOST));
+    let forwarded = if is_proxied { headers.get("x-forwarded-host") } else { None };
+    let host = forwarded.or(headers.get(header::HOST));
     let is_own = |origin: &[u8]| {
-        let rest = origin.strip_prefix(b"https://").or(origin.strip_prefix(b"http://").filter(|_| !has_tls));
+        let plain = if has_tls { None } else { origin.strip_prefix(b"http://") };
+        let rest = origin.strip_prefix(b"https://").or(plain);
         host.is_some_and(|host| rest == Some(host.as_bytes()))
     };
     headers.get_all(header::ORIGIN).iter().any(|origin| !is_own(origin.as_bytes()))

@@ -228,13 +228,15 @@ async fn post_form(
     deadline: Deadline,
 ) -> Result<(StatusCode, Value), Failure> {
     let encoded = |text: &str| percent_encoded(text, b"~");
-    let (id, secret) = (&*client.client_id, client.client_secret.as_deref().unwrap_or_default());
-    let (mut form, mut request) =
-        (form.to_vec(), client.http_client.post(client.config().token_endpoint.clone()));
-    match has_secret_in_body {
-        true => form.extend([("client_id", id), ("client_secret", secret)]),
+    let id = &*client.client_id;
+    let secret = client.client_secret.as_deref().unwrap_or_default();
+    let mut form = form.to_vec();
+    let mut request = client.http_client.post(client.config().token_endpoint.clone());
+    if has_secret_in_body {
+        form.extend([("client_id", id), ("client_secret", secret)]);
+    } else {
         // RFC 6749 §2.3.1 encodes both here as well.
-        false => request = request.basic_auth(encoded(id), Some(encoded(secret))),
+        request = request.basic_auth(encoded(id), Some(encoded(secret)));
     }
     let body = Vec::from_iter(form.iter().map(|(key, value)| format!("{key}={}", encoded(value)))).join("&");
     exchange(request.header("content-type", "application/x-www-form-urlencoded").body(body), deadline).await

@@ -119,7 +119,9 @@ impl Session {
             if Clock.mono().since(*asked) < if is_order { ORDER_AGE_MAX } else { READ_AGE_MAX } {
                 return;
             }
-            let (vouched, net, oidc) = (Arc::clone(vouched), net.clone(), oidc.clone());
+            let vouched = Arc::clone(vouched);
+            let net = net.clone();
+            let oidc = oidc.clone();
             // The task outlives the request, so that a late answer is not lost.
             let _ = tokio::spawn(async move {
                 vouched.refresh(&net, &oidc).await;

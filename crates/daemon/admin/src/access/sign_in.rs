@@ -33,7 +33,7 @@ static UNDER_WAY: Semaphore = Semaphore::const_new(32);
 type Outcome = axum::response::Result<Response>;
 
 fn offered<'a>(gate: &Gate, config: &'a Config) -> Result<&'a Oidc, Problem> {
-    let oidc = config.api.oidc.as_ref().filter(|_| gate.listener == Listener::Api);
+    let oidc = if gate.listener == Listener::Api { config.api.oidc.as_ref() } else { None };
     oidc.ok_or_else(|| {
         Problem::NotFound("single sign-on needs `api.oidc`, and the address of `listen.api`".to_owned())
     })

@@ -84,7 +84,9 @@ mod tests {
 
     #[test]
     fn limits_are_per_network_and_end_with_the_window() {
-        let (mut throttle, start, later) = (Throttle::default(), Mono(Duration::ZERO), Mono(WINDOW));
+        let mut throttle = Throttle::default();
+        let start = Mono(Duration::ZERO);
+        let later = Mono(WINDOW);
         let host = |n: u32| format!("2001:db8::{n:x}").parse().unwrap();
         assert!((0..FAILURES_MAX).all(|n| !throttle.note_failure(host(n), start)));
         assert!(throttle.note_failure(host(99), start));

@@ -19,7 +19,8 @@ use serde_json::{Map, Value, json};
 
 /// The orders that a role can allow.
 fn samples() -> Vec<OrderKind> {
-    let (text, expires) = (String::new, Timestamp::UNIX_EPOCH);
+    let text = String::new;
+    let expires = Timestamp::UNIX_EPOCH;
     let even_if = EvenIf { unfit: true, standby: true, contradictory: true, unapproved: false };
     vec![
         OrderKind::Override {
@@ -120,7 +121,8 @@ fn variants<T: DeserializeOwned>(
         named.insert(name, schema);
         reference
     };
-    let (mut cases, mut description) = (Vec::new(), Vec::new());
+    let mut cases = Vec::new();
+    let mut description = Vec::new();
     for sample in samples {
         let Some((tag, content)) = sample.as_object().and_then(|sample| sample.iter().next()) else {
             description.push(sample);

@@ -36,9 +36,10 @@ pub(super) fn routes() -> impl Iterator<Item = Route> {
         let file = move |headers: HeaderMap| async move {
             let kind = format!("{kind}; charset=utf-8");
             let vary = [(header::VARY, "accept-encoding")];
-            match accepts_gzip(&headers) {
-                true => answer(&kind, POLICY, (vary, [(header::CONTENT_ENCODING, "gzip")], packed.to_vec())),
-                false => answer(&kind, POLICY, (vary, text)),
+            if accepts_gzip(&headers) {
+                answer(&kind, POLICY, (vary, [(header::CONTENT_ENCODING, "gzip")], packed.to_vec()))
+            } else {
+                answer(&kind, POLICY, (vary, text))
             }
         };
         get(path, Permission::Public, file, "A file of the status page").returns(Content::Text(kind))

@@ -111,10 +111,8 @@ pub fn page(report: &Report) -> String {
          <table class=\"steps\">\n<thead><tr><th>Time (UTC)</th><th>About</th><th>What</th></tr></thead>\n",
     );
     for step in &report.steps {
-        let (class, label) = match step.by_person {
-            true => (" class=\"person\"", "<b>Operator:</b> "),
-            false => ("", ""),
-        };
+        let (class, label) =
+            if step.by_person { (" class=\"person\"", "<b>Operator:</b> ") } else { ("", "") };
         let _ = writeln!(
             out,
             "<tr{class}><td><time datetime=\"{}\">{}</time></td><td>{}</td><td>{label}{}</td></tr>",

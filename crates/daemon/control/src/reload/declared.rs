@@ -122,8 +122,9 @@ impl State {
     async fn reconcile(&mut self, basis: &Basis, accepted: Vec<String>) -> Result<(), String> {
         let live =
             self.regions.iter().filter_map(|(name, it)| Some((name.clone(), it.seen.cluster.clone()?)));
-        let (clusters, old, from): (BTreeMap<_, _>, _, _) =
-            (live.collect(), Arc::clone(&self.outcome.ledger), basis.clone());
+        let clusters: BTreeMap<_, _> = live.collect();
+        let old = Arc::clone(&self.outcome.ledger);
+        let from = basis.clone();
         let outcome = blocking(move || {
             let inputs = Inputs {
                 config: from.setup.file_config(),
@@ -164,14 +165,16 @@ impl State {
             );
         }
         let is_final = !outcome.is_waiting && Arc::ptr_eq(&outcome.ledger, &self.outcome.ledger);
-        (self.outcome, self.basis) = (Arc::new(outcome), is_final.then(|| basis.clone()));
+        self.outcome = Arc::new(outcome);
+        self.basis = is_final.then(|| basis.clone());
         self.regions.values_mut().for_each(|region| region.compare_at = Mono::default());
         Ok(())
     }
 
     async fn save(&mut self, config: &Config) -> Result<(), String> {
         if !Arc::ptr_eq(&self.saved, &self.outcome.ledger) {
-            let (kept, ledger) = (Kept::of(config), Arc::clone(&self.outcome.ledger));
+            let kept = Kept::of(config);
+            let ledger = Arc::clone(&self.outcome.ledger);
             blocking(move || kept.keep_declared(&ledger)).await??;
             self.saved = Arc::clone(&self.outcome.ledger);
         }
@@ -188,8 +191,9 @@ impl State {
             if Clock.mono() < region.compare_at {
                 continue;
             }
-            let (name, outcome, pointing) =
-                (name.clone(), Arc::clone(&self.outcome), Arc::clone(&self.pointing.1));
+            let name = name.clone();
+            let outcome = Arc::clone(&self.outcome);
+            let pointing = Arc::clone(&self.pointing.1);
             let writes = blocking(move || {
                 let is_due = |key: &ObjectKey, version: &str| {
                     attempts.get(key).is_none_or(|(tried, _)| tried != version)
@@ -290,9 +294,10 @@ impl Reloader {
         let ledger = Arc::clone(&state.outcome.ledger);
         self.handle.set_ledger(Arc::clone(&ledger)).await?;
         let compiled = &basis.setup.declared.ledger;
-        let is_applied = match Arc::ptr_eq(compiled, &ledger) || compiled.compiles_like(&ledger) {
-            true => Ok(true),
-            false => self.redeclare(ledger).await,
+        let is_applied = if Arc::ptr_eq(compiled, &ledger) || compiled.compiles_like(&ledger) {
+            Ok(true)
+        } else {
+            self.redeclare(ledger).await
         };
         result = result.and(state.save(&basis.setup.config).await);
         // DNS opens when the view says that all clusters are listed, so their objects must be served first.

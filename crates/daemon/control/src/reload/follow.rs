@@ -45,14 +45,16 @@ impl Follower {
 
     /// Half of a file can be valid.
     fn is_being_written(&mut self, files: &ConfigFiles) -> bool {
-        let (files, now) = (files.all(), Clock.mono());
+        let files = files.all();
+        let now = Clock.mono();
         self.open = self.open.take().or_else(|| OpenFiles::new().ok());
         let Some(file) = self.open.as_mut().and_then(|open| open.among(files.iter()).pop_first()) else {
             self.warn_at = None;
             return false;
         };
         if now >= *self.warn_at.get_or_insert(now + OPEN_MAX) {
-            let (file, span) = (file.display(), show_span(OPEN_MAX));
+            let file = file.display();
+            let span = show_span(OPEN_MAX);
             warn!(
                 event = "config.still_open",
                 "the configuration is not reloaded, because a writer has had {file} open for more than {span}; \
@@ -73,9 +75,10 @@ impl Reloader {
     /// Notes that a reload is about to read the files. The caller holds the turn.
     pub(super) async fn note_reading(&self) -> Result<(), DaemonStopped> {
         let path = self.path.clone();
-        let stamps = match self.is_following().await? {
-            true => blocking(move || ConfigFiles::current_stamps(&path)).await.unwrap_or_default(),
-            false => Stamps::new(),
+        let stamps = if self.is_following().await? {
+            blocking(move || ConfigFiles::current_stamps(&path)).await.unwrap_or_default()
+        } else {
+            Stamps::new()
         };
         self.read.send_replace(stamps);
         Ok(())
@@ -103,8 +106,9 @@ impl Reloader {
             *follower = Follower::default();
             return Ok(());
         }
-        let (mut polling, path, read) =
-            (std::mem::take(follower), self.path.clone(), self.read.borrow().clone());
+        let mut polling = std::mem::take(follower);
+        let path = self.path.clone();
+        let read = self.read.borrow().clone();
         let is_paused = self.turn.lock().await.is_rolled_back() || self.is_leaving().await?;
         // The files may be on a slow network mount.
         let polled = blocking(move || {
@@ -130,11 +134,9 @@ impl Reloader {
         self.log_reading();
         let request = ReloadRequest::unattended(None, "the files have changed");
         // A file that is cut off may lack the key. Restoring that file would then have no effect.
-        let prepared =
-            self.prepare(&state, &request).await.and_then(|prepared| match prepared.setup.config.follow {
-                true => Ok(prepared),
-                false => Err(NOT_FOLLOWED.to_owned().into()),
-            });
+        let prepared = self.prepare(&state, &request).await.and_then(|prepared| {
+            if prepared.setup.config.follow { Ok(prepared) } else { Err(NOT_FOLLOWED.to_owned().into()) }
+        });
         // Files that have changed while they were read may be a mixture of two versions. A later poll reads them again.
         let is_stable = blocking(move || files.stamps()).await.is_ok_and(|after| after == seen);
         if !is_stable || self.is_leaving().await? {

@@ -23,7 +23,8 @@ impl Reloader {
         only: Option<Name>,
     ) -> Result<(Arc<Setup>, Result<(), String>), DaemonStopped> {
         let setup = self.handle.query(|daemon, _| Arc::clone(daemon.setup())).await?;
-        let (served, is_whole) = (Arc::clone(&setup), only.is_none());
+        let served = Arc::clone(&setup);
+        let is_whole = only.is_none();
         let zones = blocking(move || sys::keep_zones(&served, only.as_ref())).await.flatten();
         if let Err(why) = &zones {
             warn!(

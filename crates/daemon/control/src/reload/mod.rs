@@ -416,12 +416,13 @@ impl Reloader {
         };
         let same_keys =
             Arc::ptr_eq(before.file_config(), setup.file_config()) && setup.config.zones.iter().all(had_keys);
-        let setup = match same_keys {
-            true => setup.with_keys(in_force.clone()),
-            false => load_blocking(move || sys::make_keys(&setup, Some(&before)), on_error).await?,
+        let setup = if same_keys {
+            setup.with_keys(in_force.clone())
+        } else {
+            load_blocking(move || sys::make_keys(&setup, Some(&before)), on_error).await?
         };
         let is_lost = |zone: &&Name| in_force.iter().any(|keys| keys.zone() == *zone);
-        if let Some(zone) = setup.awaits_keys.iter().find(is_lost).filter(|_| !same_keys) {
+        if !same_keys && let Some(zone) = setup.awaits_keys.iter().find(is_lost) {
             return Err(format!("the key files of {zone} are gone: {}; {on_error}", sys::FIND_KEYS).into());
         }
         let (compiled, notes) = self.compile(&setup).await?;
@@ -454,7 +455,7 @@ impl Reloader {
         let compiled = spawn_blocking(move || {
             let image = setup.image.reusing(&served).with_updates(&updates);
             let earlier =
-                signed.as_deref().filter(|_| Arc::ptr_eq(setup.file_config(), before.file_config()));
+                if Arc::ptr_eq(setup.file_config(), before.file_config()) { signed.as_deref() } else { None };
             let signed = signatures::sign_image(&setup, &image, &setup.keys, earlier);
             let read = (0..setup.config.zones.len() as u16)
                 .filter(|zone| !setup.image.shares_zone(*zone, &before.image));
@@ -473,7 +474,8 @@ impl Reloader {
     async fn catch_up(&self, mut compiled: Compiled, setup: &Setup) -> Result<Compiled, String> {
         for _ in 0..CATCH_UPS_MAX {
             let updates = self.handle.query(|daemon, _| daemon.stored_updates().clone()).await;
-            let (updates, config) = (updates.map_err(|gone| gone.to_string())?, Arc::clone(&setup.config));
+            let updates = updates.map_err(|gone| gone.to_string())?;
+            let config = Arc::clone(&setup.config);
             if !compiled.image.lags_by_more_than(INLINE_NAMES_MAX, &updates) {
                 break;
             }
@@ -499,7 +501,8 @@ fn unless_refused(
     outcome: &str,
     reloaded: Reloaded,
 ) -> Result<Reloaded, ReloadRefused> {
-    let (mut messages, mut diagnostics) = (Vec::new(), Diagnostics::default());
+    let mut messages = Vec::new();
+    let mut diagnostics = Diagnostics::default();
     for (zone, errors) in setup.refused.iter().filter(|(zone, _)| only.is_none_or(|only| only == *zone)) {
         messages.push(format!("{}{zone} {}", errors.render(false), setup.in_place_of(zone)));
         diagnostics.extend(errors.clone());

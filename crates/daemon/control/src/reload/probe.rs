@@ -18,7 +18,9 @@ const TARGETS_MAX: usize = 100;
 pub(super) async fn changed_checks(old: Arc<Config>, new: Arc<Config>) -> Vec<String> {
     let config = Arc::clone(&new);
     let (checks, groups) = super::blocking(move || changed(&old, &config)).await.unwrap_or_default();
-    let (net, mut probes, all) = (Net::new(), JoinSet::new(), checks.len() + groups.len());
+    let net = Net::new();
+    let mut probes = JoinSet::new();
+    let all = checks.len() + groups.len();
     let is_canary = |id: &GroupId| {
         matches!(new.clusters[new.groups[*id].cluster].kind.profile().family, SystemFamily::Canary)
     };
@@ -33,7 +35,8 @@ pub(super) async fn changed_checks(old: Arc<Config>, new: Arc<Config>) -> Vec<St
     let probed = probes.len();
     let mut notes = Vec::from_iter(probes.join_all().await.into_iter().flatten());
     notes.sort();
-    let (failed, skipped) = (notes.len(), all - probed);
+    let failed = notes.len();
+    let skipped = all - probed;
     notes.extend((all > 0).then(|| {
         format!("new and changed checks: {} passed, {failed} failed, {skipped} not probed", probed - failed)
     }));
@@ -83,7 +86,8 @@ async fn check(net: Net, config: Arc<Config>, id: CheckId) -> Option<String> {
 }
 
 async fn group(net: Net, config: Arc<Config>, id: GroupId) -> Option<String> {
-    let (group, cluster) = (&config.groups[id], &config.clusters[config.groups[id].cluster]);
+    let group = &config.groups[id];
+    let cluster = &config.clusters[config.groups[id].cluster];
     let views = pointsman_probe::cluster::views(&net, cluster, group, cluster.schedule.timeout).await;
     group.members.iter().zip(views).find_map(|(member, view)| match view {
         NodeView::Answered(_) => None,

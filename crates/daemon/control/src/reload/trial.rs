@@ -194,9 +194,11 @@ impl Reloader {
         };
         *state = TrialState { is_unsaved: is_new_rollback, ..TrialState::new(record, None, Clock.now()) };
         self.show_trial(state).await?;
-        match state.record.as_ref().filter(|_| !state.is_pending()) {
-            Some(trial) => self.handle.reloaded(None, Err(describe_rollback(trial).into()), None).await,
-            None => Ok(()),
+        match &state.record {
+            Some(trial) if !state.is_pending() => {
+                self.handle.reloaded(None, Err(describe_rollback(trial).into()), None).await
+            }
+            _ => Ok(()),
         }
     }
 
@@ -206,7 +208,9 @@ impl Reloader {
         state: &TrialState,
         next: &TrialState,
     ) -> Result<(), ReloadRefused> {
-        if let Some(previous) = next.previous.clone().filter(|_| !state.is_pending()) {
+        if let Some(previous) = next.previous.clone()
+            && !state.is_pending()
+        {
             let kept = blocking(move || Kept::of(&previous.config).keep_previous(&previous)).await?;
             kept.map_err(|why| {
                 format!("the change was not applied, because it could not be rolled back: {why}")

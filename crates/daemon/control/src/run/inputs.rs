@@ -131,7 +131,7 @@ impl Control {
                 }
             }
             ControlMessage::ChangedAtStart(change, by) => {
-                self.daemon.changed_at_start(change, by, Clock.now())
+                self.daemon.changed_at_start(change, by, Clock.now());
             }
             ControlMessage::Confirmed(by) => self.daemon.reload_confirmed(by, Clock.now()),
             ControlMessage::Unconfirmed(reload) => self.daemon.set_unconfirmed(reload),
@@ -277,7 +277,9 @@ impl Control {
 
     /// Compiles the stored updates that the last conclusion has left, because there are too many.
     pub(super) fn amend_if_due(&mut self) {
-        if let Some(amendment) = self.daemon.amendment().filter(|_| self.amending.is_empty()) {
+        if self.amending.is_empty()
+            && let Some(amendment) = self.daemon.amendment()
+        {
             self.amending.spawn_blocking(|| amendment.compile());
         }
     }

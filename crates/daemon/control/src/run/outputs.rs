@@ -33,8 +33,10 @@ impl Control {
         // A process that was suspended may have lost leadership without knowing it. The current leader site makes these
         // calls.
         let leads = self.shared.as_ref().is_none_or(SharedStore::leads);
-        for call in effects.calls.into_iter().filter(|_| leads) {
-            self.perform(call);
+        if leads {
+            for call in effects.calls {
+                self.perform(call);
+            }
         }
         self.calls.call_off(|call| self.daemon.situation().waits_in_vain(call));
         self.calls.withdraw(|call| self.daemon.engine().is_withdrawn(call));
@@ -84,7 +86,8 @@ impl Control {
 
     pub(super) fn trace_call(&self, call: &Call, outcome: Option<String>) {
         if let Some(listener) = &self.listener {
-            let (execution, stage) = (call.execution.to_string(), call.stage.clone());
+            let execution = call.execution.to_string();
+            let stage = call.stage.clone();
             let _ = listener.send(TraceEvent::Call { execution, stage, agent: call.op.agent(), outcome });
         }
     }

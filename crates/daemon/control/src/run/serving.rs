@@ -79,7 +79,8 @@ impl Control {
 
     /// Sets the line that `systemctl status` shows.
     pub(super) fn show_status(&mut self) {
-        let (config, reported) = (&self.daemon.setup().config, self.daemon.reported());
+        let config = &self.daemon.setup().config;
+        let reported = self.daemon.reported();
         let mut line = match config.mode {
             Mode::Observe => "observing: no DNS is served".to_owned(),
             _ if self.server.is_none() => return,
@@ -106,7 +107,7 @@ impl Control {
                 "some names get SERVFAIL, because this site has no shared state: {gap}; see `pointsman status`"
             ),
             None => {
-                info!(target: LOG_TARGET, event = "site.state_loaded", "this site has a state to answer from")
+                info!(target: LOG_TARGET, event = "site.state_loaded", "this site has a state to answer from");
             }
         }
         self.logged_gap = gap.cloned();
@@ -199,7 +200,8 @@ impl Control {
         self.leave(true).await;
         self.end_recording(FrameKind::Stop);
         // Dropping these joins their threads, which would block this one.
-        let (server, store) = (self.server.take(), self.store.take());
+        let server = self.server.take();
+        let store = self.store.take();
         let _ = tokio::task::spawn_blocking(move || {
             drop(server);
             drop(store);

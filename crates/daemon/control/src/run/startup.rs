@@ -62,9 +62,10 @@ impl Control {
         let (store, storeless) = match store {
             Ok(store) => (Some(store), None),
             Err(why) => {
-                let why = match is_retryable {
-                    true => format!("{why}; it is tried again every {}", show_span(catch_up::EVERY)),
-                    false => format!("{why}; fix that, then restart the daemon"),
+                let why = if is_retryable {
+                    format!("{why}; it is tried again every {}", show_span(catch_up::EVERY))
+                } else {
+                    format!("{why}; fix that, then restart the daemon")
                 };
                 error!(target: LOG_TARGET, %why, "no store to write to: DNS will be served, workflows are paused");
                 (None, Some(why))

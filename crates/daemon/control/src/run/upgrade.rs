@@ -48,7 +48,8 @@ impl Control {
             _ if self.upgrade.is_some() => "an upgrade is under way",
             None => "this daemon cannot hand over",
             Some(_) => {
-                let (now, wait) = (Clock.mono(), wait.min(UPGRADE_WAIT_MAX));
+                let now = Clock.mono();
+                let wait = wait.min(UPGRADE_WAIT_MAX);
                 let waiting = Waiting { deadline: now + wait, prepared_at: now, outdated: false };
                 self.upgrade =
                     Some(PendingUpgrade { reply, wait, waiting, successor: None, has_waited: false });
@@ -74,7 +75,8 @@ impl Control {
         let Some(mut upgrade) = self.upgrade.take() else { return };
         match prepared.unwrap_or_else(|broken| Err(format!("the upgrade panicked: {broken}"))) {
             Ok(successor) => {
-                (upgrade.successor, upgrade.waiting.prepared_at) = (Some(successor), Clock.mono());
+                upgrade.successor = Some(successor);
+                upgrade.waiting.prepared_at = Clock.mono();
                 self.upgrade = Some(upgrade);
             }
             Err(why) => fail_upgrade(&why, upgrade.reply),
@@ -99,7 +101,8 @@ impl Control {
         match (upgrade.waiting.action(obstacle.as_ref(), Clock.mono()), obstacle) {
             (Action::HandOver, _) => {
                 let Some(successor) = upgrade.successor else { return };
-                let (id, calls) = (successor.id(), self.calls.len());
+                let id = successor.id();
+                let calls = self.calls.len();
                 info!(target: LOG_TARGET, event = "daemon.handing_over", successor = id, calls, "process {id} is prepared");
                 self.successor = Some((successor, upgrade.reply));
                 return self.begin_to_stop();
@@ -224,7 +227,8 @@ impl Control {
     /// Starts the control loop again from the store, while the same threads keep answering queries.
     pub(super) fn again(self) -> Ended {
         let Self { daemon, table, server, socket_tests, sockets, listener, systemd, succession, .. } = self;
-        let (setup, signed) = (daemon.setup_to_resume(), daemon.publisher().signed().cloned());
+        let setup = daemon.setup_to_resume();
+        let signed = daemon.publisher().signed().cloned();
         let options =
             DaemonOptions { setup, signed, sockets, listener, systemd, succession, succeeds: false };
         Ended::Again(Box::new(options), server.map(|server| Service { server, socket_tests, table }))
@@ -237,7 +241,7 @@ impl Control {
         match message {
             ControlMessage::Query(query) => query(&self.daemon, &self.running()),
             ControlMessage::Order(_, reply) => {
-                drop(reply.send(Err(RefusedKind::Unavailable.because(busy()))))
+                drop(reply.send(Err(RefusedKind::Unavailable.because(busy()))));
             }
             ControlMessage::Upgrade(_, reply) => drop(reply.send(Err(busy()))),
             ControlMessage::Reconfigure(.., reply) => drop(reply.send(Err(busy()))),

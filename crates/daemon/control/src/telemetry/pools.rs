@@ -19,7 +19,8 @@ pub(super) fn describe() {
 
 pub(super) fn refresh(daemon: &Daemon, now: Now) {
     for pool in pointsman_report::pools(daemon, now) {
-        let (name, region) = (pool.name.clone(), pool.region.clone());
+        let name = pool.name.clone();
+        let region = pool.region.clone();
         let notable = AddressState::NOTABLE.map(|state| (state, pool.in_state(state).count()));
         let healthy = (AddressState::Healthy, pool.total - pool.addresses.len());
         for (state, count) in notable.into_iter().chain([healthy]) {

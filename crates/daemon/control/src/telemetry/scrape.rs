@@ -150,7 +150,8 @@ fn regions(daemon: &Daemon, config: &Config) {
 
 fn places(daemon: &Daemon, config: &Config) {
     for ((service, region), state) in &daemon.senses().places {
-        let (service, region) = (&**config.services.name(*service), &**config.regions.name(*region));
+        let service = &**config.services.name(*service);
+        let region = &**config.regions.name(*region);
         for health in Health::ALL {
             let labels = [("service", service), ("region", region), ("state", health.as_str())];
             set("pointsman_service_place_health", &labels, state.health() == health);
@@ -307,7 +308,8 @@ fn readiness(daemon: &Daemon) {
         let seconds = worst.within_seconds.map_or(f64::NAN, |seconds| seconds as f64);
         gauge!("pointsman_workflow_recovery_seconds", "workflow" => of.workflow.clone()).set(seconds);
     }
-    let (config, faults) = (&daemon.setup().config, daemon.site_faults());
+    let config = &daemon.setup().config;
+    let faults = daemon.site_faults();
     for channel in config.channels.keys() {
         let fails =
             faults.iter().any(|it| it.site == config.site.name && it.channel.as_ref() == Some(channel));
@@ -412,11 +414,13 @@ mod tests {
         let (setup, _) = pointsman_sys::load(&file).unwrap();
         metrics::with_local_recorder(&recorder, || {
             let durations = Durations::of(&setup.config);
-            let (storeless, rng) = (Some("a test needs none".to_owned()), fastrand::Rng::with_seed(1));
+            let storeless = Some("a test needs none".to_owned());
+            let rng = fastrand::Rng::with_seed(1);
             let daemon = Daemon::new(setup, Restored::nothing(), storeless, rng);
             gauge!("pointsman_region_gone").set(1.0);
             for round in 0..4 {
-                let (counts, notified) = (Counts::default(), [0; 3]);
+                let counts = Counts::default();
+                let notified = [0; 3];
                 refresh(
                     &daemon,
                     &Running {

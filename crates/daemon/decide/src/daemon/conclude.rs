@@ -195,7 +195,7 @@ impl Daemon {
         for region in config.regions.ids() {
             let known = self.senses.regions[region].known();
             let differs = differs(known, self.kept[region].as_ref());
-            if let Some(known) = known.filter(|_| differs) {
+            if differs && let Some(known) = known {
                 self.storage.put_local(StateKey::Region(config.regions.name(region)), known);
                 self.kept[region] = Some(known.clone());
             }
@@ -292,7 +292,7 @@ impl Daemon {
                             }
                             Op::Rejoin(op) => {
                                 self.positions.add_context(&self.setup.config, &mut op.database);
-                                self.oversight.add_last_promotion(&self.engine, &mut op.database)
+                                self.oversight.add_last_promotion(&self.engine, &mut op.database);
                             }
                             _ => {}
                         }
@@ -330,8 +330,8 @@ impl Daemon {
         // A trigger that is due and has not started waits for something other than time.
         let due = self.triggers.all().iter().filter_map(due).filter(|due| !due.is_zero());
         let triggers = due.map(|due| now.mono + due);
-        let notices = self.notices.wake().filter(|_| !self.stopping);
-        let engine = self.engine.wake().filter(|_| self.storage.sites().is_none_or(Sites::leads));
+        let notices = if self.stopping { None } else { self.notices.wake() };
+        let engine = if self.storage.sites().is_none_or(Sites::leads) { self.engine.wake() } else { None };
         triggers
             .chain(engine)
             .chain(self.storage.retry_at())
@@ -379,9 +379,10 @@ impl Daemon {
 
     fn oversee_database(&mut self, cluster: &str, now: Now) {
         let Some(review) = self.oversight.review(self.situation(), &self.triggers, cluster) else { return };
-        let (events, restores) = match self.storage.decides() {
-            true => self.oversight.act_on(&mut self.engine, cluster, &review, now),
-            false => (Vec::new(), false),
+        let (events, restores) = if self.storage.decides() {
+            self.oversight.act_on(&mut self.engine, cluster, &review, now)
+        } else {
+            (Vec::new(), false)
         };
         self.events.extend(events);
         let Some(changes) = self.oversight.update_alerts(cluster, &review, restores, now) else { return };
@@ -452,7 +453,7 @@ impl Daemon {
             Some(why) if sites.leads() => self.cease_to_lead(&why, now),
             // It has taken the key `leader` in order to write its copy.
             None if sites.has_term() && !sites.leads() && self.site_reporter().is_eligible() => {
-                self.begin_to_lead(false, now)
+                self.begin_to_lead(false, now);
             }
             _ => {}
         }

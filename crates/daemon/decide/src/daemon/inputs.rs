@@ -151,7 +151,8 @@ impl Daemon {
     /// Processes one round of a group of voters.
     pub fn round(&mut self, mut round: Round, now: Now) {
         let config = Arc::clone(&self.setup.config);
-        let (group, began) = (round.group, now.mono - round.took);
+        let group = round.group;
+        let began = now.mono - round.took;
         let cluster = config.groups[group].cluster;
         let name = config.clusters.name(cluster);
         if let Some(writer) = round.apply_heartbeat(&config.clusters[cluster], now.mono)
@@ -444,7 +445,9 @@ impl Daemon {
                 SitesChange::OwedOrderSettled(what, refusal) => {
                     self.events.extend(refusal.map(|reason| Event::OrderDropped { reason }));
                     // The stored value was held back for the order.
-                    if let Some(subject) = subject(&what).filter(|_| !self.storage.decides()) {
+                    if let Some(subject) = subject(&what)
+                        && !self.storage.decides()
+                    {
                         edit_traffic!(
                             self,
                             take_over(&mut self.oversight, &mut self.publisher, subject, now,)
@@ -452,7 +455,7 @@ impl Daemon {
                     }
                 }
                 SitesChange::Notice { incident, state, message, is_settled } => {
-                    self.emit([Notice::new(&incident, state, &message, is_settled)])
+                    self.emit([Notice::new(&incident, state, &message, is_settled)]);
                 }
                 SitesChange::Restored { description, chosen_by } => self.events.push(match chosen_by {
                     Some((owner, reason)) => {
@@ -461,10 +464,10 @@ impl Daemon {
                     None => Event::Sites { what: SitesEvent::Restored, description },
                 }),
                 SitesChange::ClockSkew(description) => {
-                    self.events.push(Event::Sites { what: SitesEvent::ClockSkew, description })
+                    self.events.push(Event::Sites { what: SitesEvent::ClockSkew, description });
                 }
                 SitesChange::CopyDiscarded(description) => {
-                    self.events.push(Event::Sites { what: SitesEvent::CopyDiscarded, description })
+                    self.events.push(Event::Sites { what: SitesEvent::CopyDiscarded, description });
                 }
             }
         }
@@ -472,7 +475,10 @@ impl Daemon {
 
     /// Applies changes of the durable keys to this site's copy, and to what is in force here.
     fn apply_shared(&mut self, changes: &Changes, now: Now) {
-        let Some(sites) = self.storage.sites_mut().filter(|_| !changes.is_empty()) else { return };
+        let Some(sites) = self.storage.sites_mut() else { return };
+        if changes.is_empty() {
+            return;
+        }
         let local = sites.update_copy(changes);
         let leads = sites.leads();
         if !leads {
@@ -487,10 +493,10 @@ impl Daemon {
             match Key::parse(key) {
                 // The leader too publishes a version only once it is written.
                 Key::State(key @ StateKey::Zone(_)) => {
-                    edit_traffic!(self, take_over(&mut self.oversight, &mut self.publisher, key, now))
+                    edit_traffic!(self, take_over(&mut self.oversight, &mut self.publisher, key, now));
                 }
                 Key::State(key) if !leads => {
-                    edit_traffic!(self, take_over(&mut self.oversight, &mut self.publisher, key, now))
+                    edit_traffic!(self, take_over(&mut self.oversight, &mut self.publisher, key, now));
                 }
                 _ => {}
             }
@@ -499,7 +505,10 @@ impl Daemon {
             self.engine_stored(first, settled, now);
         }
         let concerns_engine = |(key, _): &(String, _)| Key::parse(key) == Key::Journal;
-        if let Some(sites) = self.storage.sites().filter(|_| !leads && changes.iter().any(concerns_engine)) {
+        if let Some(sites) = self.storage.sites()
+            && !leads
+            && changes.iter().any(concerns_engine)
+        {
             match sites.engine_after(changes, &mut self.engine, now) {
                 Ok(engine) => self.engine = engine,
                 Err(reason) => self.events.push(Event::Store { healthy: false, reason }),

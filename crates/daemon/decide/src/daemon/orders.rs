@@ -195,7 +195,8 @@ impl Daemon {
             OrderKind::AutomationOff { expires } => {
                 let off = Off { owner: order.owner, reason: order.reason, expires: expires.into() };
                 self.storage.put_local(StateKey::Automation, &off);
-                let (owner, reason) = (Some(off.owner.clone()), off.reason.clone());
+                let owner = Some(off.owner.clone());
+                let reason = off.reason.clone();
                 self.events.push(Event::Automation { enabled: false, owner, reason });
                 self.off = Some(off);
                 let until = expires.strftime("%Y-%m-%dT%H:%M:%SZ");
@@ -206,12 +207,14 @@ impl Daemon {
             OrderKind::AutomationOn => {
                 self.off = None;
                 self.storage.remove_local(StateKey::Automation);
-                let (owner, reason) = (Some(order.owner), order.reason);
+                let owner = Some(order.owner);
+                let reason = order.reason;
                 self.events.push(Event::Automation { enabled: true, owner, reason });
                 let held: Vec<_> = self.triggers.pending(&self.setup).into_iter().collect();
-                Ok(done(match held.is_empty() {
-                    true => "automation is on".to_owned(),
-                    false => format!("automation is on; these workflows may start now: {}", listed(&held)),
+                Ok(done(if held.is_empty() {
+                    "automation is on".to_owned()
+                } else {
+                    format!("automation is on; these workflows may start now: {}", listed(&held))
                 }))
             }
             OrderKind::DrainSite { site, expires, .. } => {
@@ -246,7 +249,7 @@ impl Daemon {
                 self.run(plan.map_err(Refused::conflict)?, order, "", now)
             }
             OrderKind::Update { zone, message, client, unsigned } => {
-                let key = Name::parse(&order.owner).ok().filter(|_| !unsigned);
+                let key = if unsigned { None } else { Name::parse(&order.owner).ok() };
                 Ok(match self.updater().update(&zone, &message, &Sender { key, address: client }, now) {
                     Ok(events) => {
                         self.emit(events);
@@ -274,7 +277,8 @@ impl Daemon {
                 Ok(done(format!("all sites get the keys of {zone}")))
             }
             OrderKind::Revoke(target) | OrderKind::Reinstate(target) => {
-                let (api, known) = (&self.setup.config.api, self.storage.revocations());
+                let api = &self.setup.config.api;
+                let known = self.storage.revocations();
                 let record = match order.what {
                     OrderKind::Revoke(_) => known.revoke(api, &target, &order.owner, &reason, now.wall)?,
                     _ => known.reinstate(&target, &order.owner, &reason, now.wall)?,
@@ -301,10 +305,11 @@ impl Daemon {
             }
             OrderKind::Evacuate { .. } => {
                 let evacuation = self.evacuations.plan(self.situation(), &order, now)?;
-                let release = evacuation
-                    .region_order(now.wall)
-                    .filter(|_| evacuation.goal == Goal::Return)
-                    .map(|it| evacuation.signed(it));
+                let release = if evacuation.goal == Goal::Return {
+                    evacuation.region_order(now.wall).map(|it| evacuation.signed(it))
+                } else {
+                    None
+                };
                 // The drain may have expired, and then there is nothing to release.
                 if let Some(release) = release.filter(|it| self.situation().validate_order(it, now).is_ok()) {
                     self.order_here(&release, None, now.wall, now)?;
@@ -492,9 +497,10 @@ impl Daemon {
             return Ok(first);
         }
 
-        match self.storage.sites().is_some_and(|sites| sites.may_apply_alone(handed)) {
-            true => self.order_here(&handed.order, handed.claim(), handed.given.unwrap_or(now.wall), now),
-            false => Err(Refused::outcome_unknown("no leader has answered")),
+        if self.storage.sites().is_some_and(|sites| sites.may_apply_alone(handed)) {
+            self.order_here(&handed.order, handed.claim(), handed.given.unwrap_or(now.wall), now)
+        } else {
+            Err(Refused::outcome_unknown("no leader has answered"))
         }
     }
 
@@ -665,7 +671,9 @@ impl Daemon {
             _ => {}
         }
         let result = self.carry_out_here(order, now);
-        if let Some((region, before)) = replaced.filter(|_| result.is_err()) {
+        if let Some((region, before)) = replaced
+            && result.is_err()
+        {
             self.traffic.set_override(region, before);
         }
         result

@@ -88,7 +88,8 @@ impl Alerts {
             let kind = AlertKind::of(problem);
             let new = || Tracked { problem: problem.clone(), since: now, raised: false, absent_since: None };
             let tracked = self.tracked.entry(kind).or_insert_with(new);
-            (tracked.problem, tracked.absent_since) = (problem.clone(), None);
+            tracked.problem = problem.clone();
+            tracked.absent_since = None;
             if !tracked.raised && now.mono.since(tracked.since.mono) >= grace(kind) {
                 tracked.raised = true;
                 changes.push(AlertChange::Raised(kind));

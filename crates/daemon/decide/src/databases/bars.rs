@@ -25,7 +25,8 @@ impl Oversight {
 impl Situation<'_> {
     fn open_promotions(&self, cluster: &str, now: Now) -> Option<Vec<OpenPromotion>> {
         let id = self.engine.holder(cluster)?.id;
-        let (plan, view) = (self.engine.plan(id)?, self.engine.execution(&id.0, now)?);
+        let plan = self.engine.plan(id)?;
+        let view = self.engine.execution(&id.0, now)?;
         let completed = self.engine.last_promotion(cluster).filter(|last| last.execution == *id);
         let open = plan.all_stages().filter_map(|stage| {
             let op =

@@ -220,7 +220,8 @@ impl Database {
     pub(crate) fn successor(&self, promotion: &Promotion) -> Successor {
         let op = &self.scope.op;
         // Patroni and Sentinels move the writer within its region.
-        let server = promotion.server.as_ref().filter(|_| op.patroni.is_none() && op.sentinels.is_none());
+        let server =
+            if op.patroni.is_none() && op.sentinels.is_none() { promotion.server.as_ref() } else { None };
         // After a change of its address, it may be any server of that region.
         let server = server.filter(|server| op.nodes.iter().any(|node| node.target.address == **server));
         let servers = op.nodes.iter().enumerate().filter(|(_, node)| {

@@ -72,9 +72,10 @@ pub(crate) fn problem(database: &Database, problem: &Problem, last: Option<&Prom
 /// Sentences that name the sites which reach a server that this site does not, each followed by a space.
 pub(crate) fn disagreement(database: &Database, site: &str) -> String {
     let each = database.hidden().iter().map(|(region, hidden)| {
-        let (does, sites) = match hidden.writes_for.is_empty() {
-            true => ("answers", &hidden.seen_by),
-            false => ("accepts writes", &hidden.writes_for),
+        let (does, sites) = if hidden.writes_for.is_empty() {
+            ("answers", &hidden.seen_by)
+        } else {
+            ("accepts writes", &hidden.writes_for)
         };
         format!(
             "The sites disagree: {region} {does} as seen from {}, but does not answer {site}. ",
@@ -94,7 +95,8 @@ pub(crate) fn resolved(database: Option<&Database>, cluster: &str, kind: AlertKi
 }
 
 pub(super) fn undone(database: &Database, server: usize, last: &Promotion) -> String {
-    let (cluster, server) = (&database.scope.op.cluster, database.name_of(server));
+    let cluster = &database.scope.op.cluster;
+    let server = database.name_of(server);
     format!("{server} accepts writes to `{cluster}` although {} was promoted; fencing it again", last.region)
 }
 

@@ -55,9 +55,10 @@ impl Oversight {
             let is_agreed_absent = sites.agree_on_absence(config, cluster, region);
             hidden.insert(region.clone(), Hidden { seen_by, writes_for, has_lasted, is_agreed_absent });
         }
-        match hidden.values().any(|it| it.has_lasted) {
-            true => self.partly_hidden.insert(cluster.to_owned()),
-            false => self.partly_hidden.remove(cluster),
+        if hidden.values().any(|it| it.has_lasted) {
+            self.partly_hidden.insert(cluster.to_owned())
+        } else {
+            self.partly_hidden.remove(cluster)
         };
         database.set_hidden(hidden);
         if self.reported.get(cluster).map_or(self.reported.len() < REPORTED_MAX, |known| *known != roles) {

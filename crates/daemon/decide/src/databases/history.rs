@@ -99,7 +99,8 @@ mod tests {
     fn adopting_keeps_only_a_promotion_that_the_databases_confirm() {
         let stored = json!({"execution": "move-7-abcd", "region": "us", "token": {"epoch": 2, "index": 8}});
         let record = |epoch, writer: &str| {
-            let (token, writer) = (Token { epoch, index: 8 }, Some(writer.to_owned()));
+            let token = Token { epoch, index: 8 };
+            let writer = Some(writer.to_owned());
             Ok(Some(Fence { token, by: String::new(), writer, since: Timestamp::UNIX_EPOCH }))
         };
         for (other, kept) in [
@@ -114,8 +115,8 @@ mod tests {
                 region: String::new(),
                 says,
             });
-            let (engine, mut state) =
-                (Engine::new(1), BTreeMap::from([(format!("{PROMOTIONS}db"), stored.clone())]));
+            let engine = Engine::new(1);
+            let mut state = BTreeMap::from([(format!("{PROMOTIONS}db"), stored.clone())]);
             let mut history = History::read(&state);
             history.adopt(&engine, "db", &found);
             state.extend(history.take_changes().into_iter().map(|(key, value)| (key, value.unwrap())));

@@ -90,7 +90,8 @@ impl Losses {
     /// Processes one outcome, and says what to report about it.
     fn take(&mut self, heard: &Heard, op: &DatabaseOp, at: Timestamp) -> Vec<LossMessage> {
         let Heard { call, detail, outputs } = heard;
-        let (cluster, execution) = (&op.cluster, &call.execution);
+        let cluster = &op.cluster;
+        let execution = &call.execution;
         let incident = |kind: &str| format!("{execution}-{kind}-{}", call.token.index);
         let mut notices = Vec::new();
         let estimates = ESTIMATES.iter().filter_map(|(key, unit)| Some((outputs.get(*key)?, *unit)));
@@ -104,9 +105,10 @@ impl Losses {
             } else {
                 format!(", and it lacks at least {}", amounts.join(" and "))
             };
-            let unless = match op.patroni.as_ref().is_some_and(|it| it.spans_regions) {
-                true => ", unless Patroni discards those commits first",
-                false => "",
+            let unless = if op.patroni.as_ref().is_some_and(|it| it.spans_regions) {
+                ", unless Patroni discards those commits first"
+            } else {
+                ""
             };
             let message = format!(
                 "Recent writes to `{cluster}` may be lost: {execution} promoted {} without an operator{lack}. The exact \

@@ -193,7 +193,8 @@ impl<'a> Replication<'a> {
     }
 
     fn protection_by(self, server: usize, writer: usize, positions: &Positions) -> Finding {
-        let (name, source) = (self.name(server), self.name(writer));
+        let name = self.name(server);
+        let source = self.name(writer);
         let unprotected = |reason, description| Finding { reason: Some(reason), description };
         let standby = facts(&self.views[server]).filter(|it| it.standby);
         let Some((standby, own)) = standby.zip(facts(&self.views[writer])) else {
@@ -279,17 +280,22 @@ mod tests {
 
     fn standby(sender: u16, change: impl FnOnce(&mut DatabaseFacts)) -> NodeView {
         server(|it| {
-            (it.standby, it.streaming, it.sender) = (true, true, Some(("db".to_owned(), sender)));
+            it.standby = true;
+            it.streaming = true;
+            it.sender = Some(("db".to_owned(), sender));
             change(it);
         })
     }
 
     #[test]
     fn only_a_current_standby_in_another_region_protects() {
-        let (writer, fenced) = (|| server(|_| {}), || server(|it| it.fenced = true));
-        let (silent, denied) = (|| NodeView::Silent(String::new()), || NodeView::Denied(String::new()));
+        let writer = || server(|_| {});
+        let fenced = || server(|it| it.fenced = true);
+        let silent = || NodeView::Silent(String::new());
+        let denied = || NodeView::Denied(String::new());
         let of = |sender| standby(sender, |_| {});
-        let (protected, not) = (Some(None), |reason| Some(Some(reason)));
+        let protected = Some(None);
+        let not = |reason| Some(Some(reason));
         for (regions, views, expected) in [
             ("ab", vec![writer(), of(0)], protected),
             ("aab", vec![writer(), of(0), of(1)], protected),

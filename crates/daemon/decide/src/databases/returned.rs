@@ -73,7 +73,8 @@ impl Oversight {
         let has_returned = has(NodeRole::Fenced)
             || (has(NodeRole::Standby) && unfenced.is_none())
             || detached.iter().any(counts_as_back);
-        let (writer, is_awaited) = (last.region.clone(), waiting.is_some());
+        let writer = last.region.clone();
+        let is_awaited = waiting.is_some();
         has_returned.then_some(AfterPromotion::Returned { returned, writer, unfenced, is_awaited })
     }
 }

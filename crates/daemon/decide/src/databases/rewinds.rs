@@ -20,7 +20,9 @@ impl Oversight {
     /// Follows the shared record. The leader site adds what only it has seen.
     pub(crate) fn share_rewinds(&mut self, positions: &mut Positions, storage: &Storage, cluster: &str) {
         let Some(rewinds) = positions.rewinds_mut(cluster) else { return };
-        if let Some(record) = rewinds.reconcile(self.rewinds.get(cluster)).filter(|_| storage.decides()) {
+        if let Some(record) = rewinds.reconcile(self.rewinds.get(cluster))
+            && storage.decides()
+        {
             self.rewinds.set(cluster, Some(record.clone()));
             self.role_changes += 1;
         }

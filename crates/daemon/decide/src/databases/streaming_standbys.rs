@@ -53,7 +53,13 @@ impl Oversight {
         let writer = match known {
             Some(known) => servers().find(|at| address(database, *at) == known.writer),
             // An earlier release has stored no writer.
-            None => only_possible_writer(database).filter(|_| has_worked),
+            None => {
+                if has_worked {
+                    only_possible_writer(database)
+                } else {
+                    None
+                }
+            }
         };
         let Some(writer) = writer else { return WriterClues::default() };
         let region = database.region_of(writer);
@@ -74,5 +80,5 @@ impl Oversight {
 /// A silent server, if all others are standbys.
 fn only_possible_writer(database: &Database) -> Option<usize> {
     let standbys = database.having(NodeRole::Standby).count();
-    database.having(NodeRole::Silent).next().filter(|_| standbys + 1 == database.probed().len())
+    if standbys + 1 == database.probed().len() { database.having(NodeRole::Silent).next() } else { None }
 }

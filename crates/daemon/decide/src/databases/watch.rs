@@ -234,14 +234,13 @@ impl Oversight {
         let history = &mut self.history;
         let Some(database) = self.databases.get_mut(cluster) else { return (events, false) };
         let mut report = |what, description| {
-            events.push(Event::Database { cluster: cluster.to_owned(), what, description })
+            events.push(Event::Database { cluster: cluster.to_owned(), what, description });
         };
         history.keep(engine, cluster);
         let last = history.last(engine, cluster).cloned();
-        engine.allow_restoring(
-            cluster,
-            last.as_ref().and_then(|last| last.token).filter(|_| assessment.may_restore),
-        );
+        let restorable =
+            if assessment.may_restore { last.as_ref().and_then(|last| last.token) } else { None };
+        engine.allow_restoring(cluster, restorable);
         let is_superseded = database.stays_superseded(assessment, now.mono);
         let Some(last) = last else { return (events, false) };
         if is_superseded {
@@ -361,7 +360,10 @@ impl Oversight {
         restores: bool,
         now: Now,
     ) -> Option<Vec<AlertChange>> {
-        let database = self.databases.get_mut(cluster).filter(|_| assessment.conclusive)?;
+        let database = self.databases.get_mut(cluster)?;
+        if !assessment.conclusive {
+            return None;
+        }
         let grace = |kind| match grace.iter().find(|(of, _)| *of == kind) {
             // Operators must be notified of an undone fence, however soon it is restored.
             Some((_, grace)) if !(restores && kind == AlertKind::SeveralWriters) => *grace,
@@ -403,9 +405,11 @@ impl Situation<'_> {
     /// Where DNS sends the clients that must be able to write.
     fn routes(&self, database: &Database) -> Vec<Route> {
         let config = &self.setup.config;
+        if config.mode == Mode::Observe {
+            return Vec::new();
+        }
         let writer = self.writer_of(database.scope.id);
-        let services = database.scope.services.iter().filter(|_| config.mode != Mode::Observe);
-        let routes = services.flat_map(|service| {
+        let routes = database.scope.services.iter().flat_map(|service| {
             let mut regions: Vec<RegionId> =
                 self.traffic.choice(*service).into_iter().flat_map(|choice| choice.regions()).collect();
             // A policy may answer with standby regions on purpose, as long as it includes the writer's.

@@ -26,7 +26,7 @@ impl Notices {
                 self.delivered.insert(incident.clone(), [(state.clone(), [channel.clone()].into())].into());
             }
             Recipients::Workflow(name) => {
-                self.audiences.extend(channels_of(setup, name).map(|it| (incident.clone(), it.clone())))
+                self.audiences.extend(channels_of(setup, name).map(|it| (incident.clone(), it.clone())));
             }
             Recipients::Database(cluster) => {
                 let promoters = config.clusters.id(cluster).into_iter().flat_map(|id| fleet.promoters(id));
@@ -47,9 +47,10 @@ impl Notices {
 
     /// The channels for an execution or another subject.
     pub(super) fn audience(&self, setup: &Setup, about: &str) -> BTreeSet<String> {
-        let own = match self.is_message(about) {
-            true => self.audiences.get(about),
-            false => ExecutionId(about.to_owned()).workflow().and_then(|it| channels_of(setup, it)),
+        let own = if self.is_message(about) {
+            self.audiences.get(about)
+        } else {
+            ExecutionId(about.to_owned()).workflow().and_then(|it| channels_of(setup, it))
         };
         own.unwrap_or(&setup.config.general_channels)
             .iter()

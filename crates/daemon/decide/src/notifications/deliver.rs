@@ -30,45 +30,47 @@ impl Notices {
     pub(crate) fn note_ends(&mut self, setup: &Setup, storage: &mut Storage, ended: &[ExecutionView]) {
         self.stale = true;
         let config = &setup.config;
-        let (traced, anybody) =
-            (config.traces.is_some(), config.traces.is_some() || !config.channels.is_empty());
-        for view in ended.iter().filter(|_| anybody) {
-            let id = &view.id.0;
-            let channels = self.audience(setup, id);
-            let mut without_incidents = channels.clone();
-            without_incidents.retain(|name| !matches!(config.channels[name], Channel::Pagerduty { .. }));
-            let asked = self.pending_of(id).any(|(_, it)| it.under_way);
-            // A workflow that notifies has chosen its messages. Only the incidents that it has opened must be resolved.
-            let notified = view.stages.iter().any(|stage| stage.agent == "notify" && stage.attempts > 0);
-            let moved = view.moves.iter().any(|moved| moved.done.is_some());
-            let has_dialled = view.moves.iter().any(|it| matches!(it.what, Moved::Service(_)));
-            let is_failback = matches!(&view.cause, Cause::Person(by) if by.who == SCHEDULE)
-                && view.moves.iter().any(|it| !matches!(it.what, Moved::Service(_)));
-            let concerns_people = view.state == State::Failed
-                || (moved
-                    && !notified
-                    && (matches!(view.cause, Cause::Flip { .. })
-                        || is_failback
-                        || (view.cause.is_automatic() && has_dialled)))
-                || asked
-                || self.delivered.contains_key(id);
-            let resolves = notified && without_incidents != channels;
-            if concerns_people || resolves || traced {
-                // A question that timed out may have arrived, so its incident must be resolved too.
-                let attempted = self.pending_of(id).filter(|(_, it)| it.attempts > 0);
-                let attempted = Vec::from_iter(attempted.map(|((_, subject, _), _)| subject.clone()));
-                let told = self.delivered.entry(id.clone()).or_default();
-                for subject in attempted {
-                    told.entry(subject).or_default();
+        let traced = config.traces.is_some();
+        let anybody = config.traces.is_some() || !config.channels.is_empty();
+        if anybody {
+            for view in ended.iter() {
+                let id = &view.id.0;
+                let channels = self.audience(setup, id);
+                let mut without_incidents = channels.clone();
+                without_incidents.retain(|name| !matches!(config.channels[name], Channel::Pagerduty { .. }));
+                let asked = self.pending_of(id).any(|(_, it)| it.under_way);
+                // A workflow that notifies has chosen its messages. Only the incidents that it has opened must be resolved.
+                let notified = view.stages.iter().any(|stage| stage.agent == "notify" && stage.attempts > 0);
+                let moved = view.moves.iter().any(|moved| moved.done.is_some());
+                let has_dialled = view.moves.iter().any(|it| matches!(it.what, Moved::Service(_)));
+                let is_failback = matches!(&view.cause, Cause::Person(by) if by.who == SCHEDULE)
+                    && view.moves.iter().any(|it| !matches!(it.what, Moved::Service(_)));
+                let concerns_people = view.state == State::Failed
+                    || (moved
+                        && !notified
+                        && (matches!(view.cause, Cause::Flip { .. })
+                            || is_failback
+                            || (view.cause.is_automatic() && has_dialled)))
+                    || asked
+                    || self.delivered.contains_key(id);
+                let resolves = notified && without_incidents != channels;
+                if concerns_people || resolves || traced {
+                    // A question that timed out may have arrived, so its incident must be resolved too.
+                    let attempted = self.pending_of(id).filter(|(_, it)| it.attempts > 0);
+                    let attempted = Vec::from_iter(attempted.map(|((_, subject, _), _)| subject.clone()));
+                    let told = self.delivered.entry(id.clone()).or_default();
+                    for subject in attempted {
+                        told.entry(subject).or_default();
+                    }
+                    if !concerns_people {
+                        told.insert(
+                            OVER.to_owned(),
+                            if resolves { &without_incidents } else { &channels }.clone(),
+                        );
+                    }
+                    let told = told.clone();
+                    storage.remember(format!("{KEY}{id}"), Some(&told));
                 }
-                if !concerns_people {
-                    told.insert(
-                        OVER.to_owned(),
-                        if resolves { &without_incidents } else { &channels }.clone(),
-                    );
-                }
-                let told = told.clone();
-                storage.remember(format!("{KEY}{id}"), Some(&told));
             }
         }
     }
@@ -83,7 +85,8 @@ impl Notices {
         now: Now,
     ) {
         let Op::Notify(op) = &call.op else { return };
-        let (execution, about) = (&call.execution.0, &call.stage);
+        let execution = &call.execution.0;
+        let about = &call.stage;
         let which = (execution.clone(), about.clone(), op.channel.clone());
         let has_set_pause = self.slow_down(&op.channel, outcome, now.mono);
         let Some(pending) = self.pending.get_mut(&which) else { return };
@@ -112,7 +115,8 @@ impl Notices {
         if self.pending.remove(which).is_none() {
             return;
         }
-        let (channels, message) = (self.audience(setup, execution), (execution.clone(), about.clone()));
+        let channels = self.audience(setup, execution);
+        let message = (execution.clone(), about.clone());
         let told = self.delivered.entry(execution.clone()).or_default();
         // The stage's earlier questions are sent again if they return. Their keys stay, to resolve their incidents.
         let asking = stage_of_question(about);
@@ -135,16 +139,13 @@ impl Notices {
             return;
         }
         let traced = setup.config.traces.is_none() || told.contains_key(TRACE);
-        match traced && told.get(OVER).is_some_and(|told| channels.is_subset(told)) {
+        if traced && told.get(OVER).is_some_and(|told| channels.is_subset(told)) {
             // No more messages about this execution will follow.
-            true => {
-                self.delivered.remove(execution);
-                storage.remember(&key, None::<&()>);
-            }
-            false => {
-                let told = told.clone();
-                storage.remember(&key, Some(&told));
-            }
+            self.delivered.remove(execution);
+            storage.remember(&key, None::<&()>);
+        } else {
+            let told = told.clone();
+            storage.remember(&key, Some(&told));
         }
     }
 
@@ -180,16 +181,15 @@ impl Notices {
         let mut routine = BTreeMap::new();
         let told: Vec<String> =
             self.delivered.keys().filter(|about| leads && !self.is_message(about)).cloned().collect();
-        let disarmed = situation.arming.disarmed().filter(|_| leads);
+        let disarmed = if leads { situation.arming.disarmed() } else { None };
         if let Some(why) = &disarmed {
             let about = format!("disarmed-{:08x}", stable_hash(numberless(why).as_bytes()) >> 32);
             wanted.push((STATE.to_owned(), about, (why.clone(), false)));
         }
         for execution in told.into_iter().filter(|told| told != STATE || disarmed.is_none()) {
-            match oversight
-                .execution(situation, nodes, &execution, now)
-                .filter(|_| collector || !channels.is_empty())
-            {
+            let is_wanted = collector || !channels.is_empty();
+            let view = if is_wanted { oversight.execution(situation, nodes, &execution, now) } else { None };
+            match view {
                 Some(view) if view.ended.is_some() => {
                     if collector {
                         let site = &situation.setup.config.site.name;
@@ -241,12 +241,14 @@ impl Notices {
         let epoch = storage.epoch();
         let config = &setup.config;
         let calls = self.dequeue(config, now.mono).into_iter().filter_map(|(which, merged)| {
-            let ((execution, about, channel), pending) = (&which, self.pending.get_mut(&which)?);
+            let (execution, about, channel) = &which;
+            let pending = self.pending.get_mut(&which)?;
             let to = match about.as_str() {
                 TRACE => Receiver::Traces { traces: Collector::from(config.traces.as_ref()?) },
                 _ => Receiver::from(config.channels.get(channel)?),
             };
-            (pending.under_way, pending.attempts) = (true, pending.attempts + 1);
+            pending.under_way = true;
+            pending.attempts += 1;
             let (incident, resolves) = incidents(about, pending.settled, self.delivered.get(execution));
             Some(Call {
                 execution: ExecutionId(execution.clone()),
@@ -278,7 +280,8 @@ impl Notices {
 fn incidents(subject: &str, settled: bool, sent: Option<&SentNotice>) -> (Option<String>, Vec<String>) {
     let is_urgent = subject.contains(QUESTION) || (subject == OVER && !settled);
     let questions = sent.into_iter().flat_map(BTreeMap::keys).filter(|sent| sent.contains(QUESTION));
-    (is_urgent.then(|| subject.to_owned()), questions.filter(|_| subject == OVER).cloned().collect())
+    let questions = if subject == OVER { questions.cloned().collect() } else { Default::default() };
+    (is_urgent.then(|| subject.to_owned()), questions)
 }
 
 /// Identifies a question by its hazards, or else by its text without numbers.
@@ -304,12 +307,10 @@ fn stage_of_question(subject: &str) -> Option<&str> {
 
 /// The text with every word that contains a digit replaced by `#`.
 fn numberless(text: &str) -> String {
-    let numberless = text.split_whitespace().filter(|word| !is_span_unit(word)).map(|word| {
-        match word.contains(|c: char| c.is_ascii_digit()) {
-            true => "#",
-            false => word,
-        }
-    });
+    let numberless = text
+        .split_whitespace()
+        .filter(|word| !is_span_unit(word))
+        .map(|word| if word.contains(|c: char| c.is_ascii_digit()) { "#" } else { word });
     numberless.collect::<Vec<_>>().join(" ")
 }
 
@@ -347,9 +348,12 @@ fn cause(view: &ExecutionView) -> String {
 
 /// The page of an execution. All of it is after `#`, so a chat program that fetches the link requests only the page.
 fn link(console: &str, execution: &ExecutionId, decision: &Decision) -> String {
-    let encoded = |byte: u8| match byte.is_ascii_alphanumeric() || b"-_.".contains(&byte) {
-        true => char::from(byte).to_string(),
-        false => format!("%{byte:02X}"),
+    let encoded = |byte: u8| {
+        if byte.is_ascii_alphanumeric() || b"-_.".contains(&byte) {
+            char::from(byte).to_string()
+        } else {
+            format!("%{byte:02X}")
+        }
     };
     let execution: String = execution.0.bytes().map(encoded).collect();
     let question = decision.question.as_ref().map_or_else(String::new, |id| format!("?question={id}"));
@@ -409,7 +413,8 @@ mod tests {
     fn a_question_with_hazards_is_identified_by_them() {
         use pointsman_workflow::Hazard;
         let about = |what: &str, hazards: &[Hazard]| {
-            let (what, hazards) = (what.to_owned(), hazards.to_vec());
+            let what = what.to_owned();
+            let hazards = hazards.to_vec();
             subject(&Decision {
                 stage: None,
                 what,

@@ -137,7 +137,7 @@ impl Impediments {
                 State::Since(_) => {}
                 State::Inherited if is_starting => drop(self.present.insert(ended, state)),
                 State::Inherited | State::Notified => {
-                    notices.push(ended.notice(site, &ended.describe_end(site), true))
+                    notices.push(ended.notice(site, &ended.describe_end(site), true));
                 }
             }
         }

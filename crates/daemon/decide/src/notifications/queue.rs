@@ -60,12 +60,16 @@ impl Notices {
         due.sort_by_key(|((_, about, _), it, ..)| {
             (!about.contains(QUESTION), it.settled, it.routine.is_some())
         });
-        let (mut sent, mut chosen) = (BTreeMap::<&str, usize>::new(), Vec::new());
+        let mut sent = BTreeMap::<&str, usize>::new();
+        let mut chosen = Vec::new();
         let mut successes: BTreeMap<String, Vec<(String, String)>> = BTreeMap::new();
         for (which @ (execution, _, channel), pending, _, free) in due {
-            let routine = pending.routine.clone().filter(|_| {
-                matches!(config.channels.get(channel), Some(Channel::Slack(_) | Channel::Mail(_)))
-            });
+            let routine =
+                if matches!(config.channels.get(channel), Some(Channel::Slack(_) | Channel::Mail(_))) {
+                    pending.routine.clone()
+                } else {
+                    None
+                };
             let sent = sent.entry(channel).or_default();
             if routine.is_none() || !successes.contains_key(channel) {
                 if *sent >= free {
@@ -79,8 +83,11 @@ impl Notices {
             }
         }
         let each = chosen.into_iter().map(|(which, merges)| {
-            let text =
-                successes.get(&which.2).filter(|_| merges).and_then(|all| self.merge(&which, all, now));
+            let text = if merges {
+                successes.get(&which.2).and_then(|all| self.merge(&which, all, now))
+            } else {
+                None
+            };
             (which, text)
         });
         each.collect()

@@ -211,7 +211,7 @@ impl<'a> Situation<'a> {
         let config = &self.setup.config;
         match config.services.get(name) {
             Some(service) => {
-                service.regions.iter().for_each(|id| reach.regions.add(config.regions.name(*id)))
+                service.regions.iter().for_each(|id| reach.regions.add(config.regions.name(*id)));
             }
             None => reach.regions = Scope::All,
         }

@@ -90,7 +90,9 @@ impl Planner<'_> {
                 }
             }
             Ok(true) => {
-                forecast.notes.push("the order was given before with this key, so it does nothing".to_owned())
+                forecast
+                    .notes
+                    .push("the order was given before with this key, so it does nothing".to_owned());
             }
             Err(why) => forecast.refusal = Some(why),
         }
@@ -126,8 +128,8 @@ impl Planner<'_> {
         forecast.refusal = check(order).err().map(String::from);
         for objection in objections {
             if let Obstacle::Guard(guard) = objection.kind {
-                let (flag, overridden) =
-                    (guard.flag().to_owned(), order.with_implied_flags().overrides(guard));
+                let flag = guard.flag().to_owned();
+                let overridden = order.with_implied_flags().overrides(guard);
                 forecast.guards.push(GuardObjection { flag, why: objection.why, overridden });
             }
         }
@@ -191,7 +193,9 @@ impl Situation<'_> {
         let mut notes = Vec::new();
         match &order.what {
             OrderKind::Override { region, kind, expires, .. } => {
-                let (owner, reason, expires) = (order.owner.clone(), order.reason.clone(), (*expires).into());
+                let owner = order.owner.clone();
+                let reason = order.reason.clone();
+                let expires = (*expires).into();
                 traffic.set_override(
                     regions.id(region)?,
                     Override { kind: *kind, owner, reason, since: now.wall, expires },
@@ -206,7 +210,7 @@ impl Situation<'_> {
                     }
                     OverrideKind::Force => notes.push(format!("{region} keeps its clients even if it fails")),
                     OverrideKind::Hold => {
-                        notes.push(format!("once {region} is out of a service, it does not return"))
+                        notes.push(format!("once {region} is out of a service, it does not return"));
                     }
                 }
             }
@@ -249,10 +253,10 @@ impl Situation<'_> {
                 );
             }
             OrderKind::AutomationOff { .. } => {
-                notes.push("no workflow starts or continues; answers still follow health".to_owned())
+                notes.push("no workflow starts or continues; answers still follow health".to_owned());
             }
             OrderKind::AutomationOn => {
-                notes.push("executions continue, and triggers that are due start at once".to_owned())
+                notes.push("executions continue, and triggers that are due start at once".to_owned());
             }
             _ => {}
         }
@@ -305,7 +309,8 @@ impl Situation<'_> {
             }
             Subject::Obligation(_) => return None,
         };
-        let (plan, view) = (self.engine.plan(id)?, self.engine.execution(&id.0, now)?);
+        let plan = self.engine.plan(id)?;
+        let view = self.engine.execution(&id.0, now)?;
         let others = self.engine.missing_approvals(of).saturating_sub(1);
         let mut notes = Vec::from_iter(match verb {
             OrderVerb::Decline => return Some(vec!["the execution stays paused".to_owned()]),
@@ -360,7 +365,10 @@ impl Situation<'_> {
         for stage in stages() {
             let Op::Dial(dial) = &stage.op else { continue };
             // The flag of an approval does not override this check of the stage. Clients do follow a new writer.
-            if let Some((_, why)) = self.worsens(dial).filter(|_| !dial.even_if_unfit && !promotes) {
+            if let Some((_, why)) = self.worsens(dial)
+                && !dial.even_if_unfit
+                && !promotes
+            {
                 notes.push(format!("stage `{}` will not move clients: {why}", stage.name));
                 return notes;
             }

@@ -48,7 +48,7 @@ impl Replies {
         match pending {
             Pending::Write(accepted, ticket) => self.unwritten.push((recipient, accepted, ticket)),
             Pending::Sites(accepted, ticket, until) => {
-                self.unconfirmed.push((recipient, accepted, ticket, until))
+                self.unconfirmed.push((recipient, accepted, ticket, until));
             }
             Pending::Engine(receipt) => self.by_receipt.entry(receipt).or_default().push(recipient),
             Pending::Leader(key) => drop(self.by_key.insert(key, recipient)),
@@ -112,7 +112,7 @@ impl Replies {
                     due.push((id, reply.map(|accepted| Accepted { repeated, ..accepted })));
                 }
                 (Recipient::Site { key, reads_kinds }, Some(sites)) => {
-                    sites.send_reply(key, reply, reads_kinds)
+                    sites.send_reply(key, reply, reads_kinds);
                 }
                 (Recipient::Site { .. }, None) => {}
             }

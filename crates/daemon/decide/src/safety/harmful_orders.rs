@@ -54,7 +54,9 @@ impl Situation<'_> {
         reason: &str,
         now: Now,
     ) -> Result<String, Refused> {
-        let (mut allowed, mut noted, mut refused) = (what.clone(), reason.to_owned(), Vec::new());
+        let mut allowed = what.clone();
+        let mut noted = reason.to_owned();
+        let mut refused = Vec::new();
         if let Some(closed) = objections.iter().find(|objection| objection.kind == Obstacle::Closed) {
             return Err(RefusedKind::Unavailable.because(&closed.why));
         }
@@ -219,7 +221,8 @@ impl Situation<'_> {
         let config = &self.setup.config;
         let pool = config.services[service].pools.get(&region)?.id;
         self.traffic.pool(pool)?.is_short().then(|| {
-            let (pool, region) = (config.pools.name(pool), config.regions.name(region));
+            let pool = config.pools.name(pool);
+            let region = config.regions.name(region);
             let why = format!("the pool {pool} in {region} has fewer usable addresses than `at_least`");
             Objection::new(Obstacle::Guard(OrderGuard::Unfit), why)
         })
@@ -254,7 +257,8 @@ impl Situation<'_> {
     /// The objections to a plan: it moves to a region that is not fit, it dials a service to a standby that it does
     /// not promote, or a stage contradicts its direction.
     pub(crate) fn against_plan(&self, stages: &Stages<'_>, now: Now) -> Vec<Objection> {
-        let (config, plan) = (&self.setup.config, stages.plan);
+        let config = &self.setup.config;
+        let plan = stages.plan;
         let mut objections = Vec::new();
         // A region that has returned is usually unfit until this very plan has run, and the plan moves nothing there.
         if plan.only_rejoins() || self.setup.return_trigger_of(plan).is_some() {
@@ -310,7 +314,8 @@ impl Situation<'_> {
 
     /// Where a plan will send clients: each service that it dials, with the region, if only dials move that service.
     fn dialled<'a>(&self, stages: &Stages<'a>) -> Vec<(ServiceId, &'a str)> {
-        let (config, plan) = (&self.setup.config, stages.plan);
+        let config = &self.setup.config;
+        let plan = stages.plan;
         let ahead = plan.stages.iter().filter(|stage| !stages.over.contains(&stage.name));
         let dials = ahead.filter_map(|stage| if let Op::Dial(dial) = &stage.op { Some(dial) } else { None });
         let dialled = dials.flat_map(|dial| {
@@ -340,7 +345,8 @@ impl Situation<'_> {
     /// promotion may send them to a standby.
     fn against_steering(&self, of: &Subject, verb: OrderVerb, now: Now) -> Vec<Objection> {
         let (Subject::Execution(id) | Subject::Stage { execution: id, .. }) = of else { return Vec::new() };
-        let plan = self.engine.plan(id).filter(|_| matches!(verb, OrderVerb::Approve | OrderVerb::Skip));
+        let plan =
+            if matches!(verb, OrderVerb::Approve | OrderVerb::Skip) { self.engine.plan(id) } else { None };
         let Some((plan, view)) = plan.zip(self.engine.execution(&id.0, now)) else { return Vec::new() };
         let asks = view.decisions.iter().any(|decision| decision.choices.contains(&OrderVerb::Approve));
         let named = |is: fn(&StageView) -> bool| {
@@ -353,7 +359,10 @@ impl Situation<'_> {
             view.decisions.iter().filter(|decision| decision.choices.contains(&OrderVerb::Skip));
         let stage = match of {
             Subject::Stage { stage, .. } => Some(stage),
-            _ => waiting.next().filter(|_| waiting.next().is_none()).and_then(|it| it.stage.as_ref()),
+            _ => match (waiting.next(), waiting.next()) {
+                (Some(only), None) => only.stage.as_ref(),
+                _ => None,
+            },
         };
         match (verb, stage) {
             (OrderVerb::Skip, Some(stage)) => {
@@ -401,7 +410,8 @@ impl Situation<'_> {
             let why = format!("{name} is quarantined until this obligation is met: {what}");
             return Some(Objection { why, kind: Obstacle::Owed(id) });
         }
-        let ordered = self.traffic.override_of(region).filter(|_| eligibility.drained || eligibility.held);
+        let ordered =
+            if eligibility.drained || eligibility.held { self.traffic.override_of(region) } else { None };
         if ordered.is_none() && self.repair(region, promotions).is_some() {
             return None;
         }

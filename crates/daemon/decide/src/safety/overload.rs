@@ -33,7 +33,8 @@ impl Situation<'_> {
         let targets: Vec<RegionId> = targets.collect();
         let forecast = LossForecast::new(config, &flows, &|id| self.load(id, now));
         if forecast.overloads() {
-            let (lost, to) = (listed(&forecast.lost), forecast.describe_destinations());
+            let lost = listed(&forecast.lost);
+            let to = forecast.describe_destinations();
             return Some(objection(format!("without {lost} there would be {to}: {}", forecast.verdict())));
         }
         targets.first().and_then(|_| self.against_unknown_load(targets.iter().copied().chain([region]), now))
@@ -48,11 +49,13 @@ impl Situation<'_> {
     ) -> Option<Objection> {
         let regions = &self.setup.config.regions;
         let measured = |name: &str| regions.id(name).filter(|id| regions[*id].load.is_some());
-        let (from, to) = (measured(&plan.deactivate)?, measured(&plan.activate)?);
+        let from = measured(&plan.deactivate)?;
+        let to = measured(&plan.activate)?;
         let Some((leaving, own)) = self.load(from, now).zip(self.load(to, now)) else {
             return self.against_unknown_load([from, to].into_iter(), now);
         };
-        let (mut remaining, mut scale): (Option<&BTreeMap<String, u32>>, u32) = (None, 100);
+        let mut remaining: Option<&BTreeMap<String, u32>> = None;
+        let mut scale: u32 = 100;
         for stage in &plan.stages {
             match stage.op.inner() {
                 Op::Dial(dial) => remaining = Some(&dial.shares),
@@ -64,10 +67,11 @@ impl Situation<'_> {
             remaining.and_then(|shares| shares.get(&plan.deactivate)).copied().unwrap_or_default();
         let own = own + self.other_sources(plan).into_iter().filter_map(|id| self.load(id, now)).sum::<f64>();
         let fraction = percent.map_or(1.0, |percent| f64::from(percent) / f64::from(percent + remaining));
-        let (load, capacity) =
-            (own + leaving * fraction, f64::from(regions[to].capacity?) * f64::from(scale) / 100.0);
+        let load = own + leaving * fraction;
+        let capacity = f64::from(regions[to].capacity?) * f64::from(scale) / 100.0;
         (load > capacity).then(|| {
-            let (load, capacity) = (show_load(load), show_load(capacity));
+            let load = show_load(load);
+            let capacity = show_load(capacity);
             objection(format!(
                 "the drill could bring {} to a load of {load}, above its capacity of {capacity}",
                 plan.activate

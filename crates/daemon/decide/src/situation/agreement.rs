@@ -69,7 +69,8 @@ impl<'a> Situation<'a> {
         let config = &self.setup.config;
         (self.sites.is_some() && spare_sites(config, region).is_none()).then(|| {
             let outside = config.sites.iter().filter(|site| config.site_regions.get(*site) != Some(&region));
-            let (name, needed) = (config.regions.name(region), config.evidence);
+            let name = config.regions.name(region);
+            let needed = config.evidence;
             format!(
                 "{needed} sites must agree that {name} is lost, but only {} are outside that region",
                 outside.count()
@@ -123,8 +124,8 @@ impl<'a> Agreement<'a> {
         let mut own = *self.traffic.eligibility_of(region)?;
         if let Some(scope) = self.scope {
             let state = self.senses.scopes.get(scope, region);
-            (own.known, own.unmeasured) =
-                (state.known_health(), !state.measured() || state.unknown_since().is_some());
+            own.known = state.known_health();
+            own.unmeasured = !state.measured() || state.unknown_since().is_some();
             own.quarantined |= self.config.scopes.all[scope]
                 .databases
                 .iter()
@@ -141,9 +142,12 @@ impl<'a> Agreement<'a> {
     pub fn fitness_for(self, service: ServiceId, region: RegionId) -> Option<Eligibility> {
         let own = *self.traffic.place_of(service, region)?;
         let has_address = !self.outside.nameless.contains(&(service, region));
-        let Some(Consensus { health, .. }) = self.consensus(region).filter(|_| has_address) else {
+        let Some(Consensus { health, .. }) = self.consensus(region) else {
             return Some(own);
         };
+        if !has_address {
+            return Some(own);
+        }
         let place = self.senses.places.get(&(service, region));
         Some(Eligibility {
             known: Some(health).max(place.and_then(|place| place.known_health())),

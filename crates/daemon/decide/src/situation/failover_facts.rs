@@ -20,7 +20,8 @@ impl<'a> Situation<'a> {
     /// Whether the region has had a health that the trigger waits for during a whole hold-down.
     pub(crate) fn has_outlasted(&self, trigger: &Trigger, now: Now) -> bool {
         let agreed = self.agreed(trigger.region);
-        let known = agreed.known().filter(|_| trigger.leaves() && agreed.is_current() && !agreed.wavers());
+        let known =
+            if trigger.leaves() && agreed.is_current() && !agreed.wavers() { agreed.known() } else { None };
         known.is_some_and(|it| {
             it.armed
                 && trigger.turns.contains(&it.health)
@@ -69,12 +70,13 @@ impl<'a> Situation<'a> {
     pub(crate) fn writer_health(&self, cluster: &str) -> Option<WriterHealth> {
         let id = self.setup.config.clusters.id(cluster)?;
         let views = &self.senses.groups[self.servers(id)?].round.as_ref()?.views;
-        match views
+        if views
             .iter()
             .any(|view| matches!(view, NodeView::Answered(Facts::Database(it)) if it.cannot_commit()))
         {
-            true => Some(WriterHealth::CannotCommit),
-            false => self.agreement().health(self.writer_of(id)?).serves().then_some(WriterHealth::Serves),
+            Some(WriterHealth::CannotCommit)
+        } else {
+            self.agreement().health(self.writer_of(id)?).serves().then_some(WriterHealth::Serves)
         }
     }
 
@@ -93,7 +95,8 @@ impl<'a> Situation<'a> {
 
     /// The databases whose lost writer explains the errors of a region's application, by this site's own checks.
     pub(crate) fn lacked_writers(&self, region: RegionId) -> Vec<String> {
-        let (config, state) = (&self.setup.config, &self.senses.regions[region]);
+        let config = &self.setup.config;
+        let state = &self.senses.regions[region];
         if !state.known().is_some_and(|known| known.why.replies) {
             return Vec::new();
         }

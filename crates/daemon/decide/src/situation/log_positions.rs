@@ -67,7 +67,8 @@ impl Positions {
     pub fn restored(setup: &Setup, state: &BTreeMap<String, Value>) -> Self {
         let current = database_servers(&setup.config);
         let known = state.iter().filter_map(|(key, value)| {
-            let (name, mut known) = (key.strip_prefix(KEY)?, Known::deserialize(value).ok()?);
+            let name = key.strip_prefix(KEY)?;
+            let mut known = Known::deserialize(value).ok()?;
             known.log.resume_watch();
             // An earlier release has stored positions in the configuration that it served.
             if let Some(servers) = setup.former_servers.get(name).or(current.get(name))
@@ -89,7 +90,8 @@ impl Positions {
         if !matches!(config.clusters[group.cluster].kind.profile().family, SystemFamily::Database) {
             return;
         }
-        let (name, servers): (&str, _) = (config.clusters.name(group.cluster), addresses(group));
+        let name: &str = config.clusters.name(group.cluster);
+        let servers = addresses(group);
         let arranged = |mut log: WriterLog| {
             log.arrange(&servers);
             log
@@ -154,7 +156,7 @@ impl Positions {
         let mut logs = [own, op.writer_log.as_deref().unwrap_or(own)].map(WriterLog::clone);
         logs.iter_mut().for_each(|log| log.arrange(&servers));
         let mut log = logs[0].or_further(&logs[1]);
-        let candidate = op.candidate().filter(|_| op.role == DatabaseRole::Writer);
+        let candidate = if op.role == DatabaseRole::Writer { op.candidate() } else { None };
         if candidate.is_some_and(|node| self.has_diverged(&op.cluster, &node.target.address.to_string())) {
             log.set_rewound();
         }

@@ -105,10 +105,11 @@ impl Nodes {
         database.nodes.retain(|region, _| members.contains(region));
         let left = database.nodes.values().map(|node| node.since).max();
         let writes = database.writers().next().is_some();
-        database.nobody_since = match writes {
-            true => None,
+        database.nobody_since = if writes {
+            None
+        } else {
             // The last writer can only have ended by a change of some node.
-            false => database.nobody_since.or(left),
+            database.nobody_since.or(left)
         };
         ((&database.nodes, database.nobody_since) != (&before.0, before.1))
             .then(|| (format!("{KEY}{name}"), &*database))

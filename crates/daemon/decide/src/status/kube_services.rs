@@ -19,14 +19,15 @@ impl ReportedFacts {
 
     /// `None` unless clusters are watched.
     pub fn declared_view(&self, setup: &Setup) -> Option<&DeclaredView> {
-        self.declared.as_ref().filter(|_| setup.config.global_services.is_some())
+        if setup.config.global_services.is_some() { self.declared.as_ref() } else { None }
     }
 }
 
 impl Situation<'_> {
     /// Where the names of objects point, by service.
     pub fn pointing(&self, aliases: &Aliases) -> HashMap<String, Pointing> {
-        let (config, of_files) = (&self.setup.config, self.setup.file_config().services.len());
+        let config = &self.setup.config;
+        let of_files = self.setup.file_config().services.len();
         let name = |region: RegionId| config.regions.name(region).to_string();
         let served = config.services.iter().skip(of_files).map(|(id, service)| {
             let choice = self.traffic.choice(id);
@@ -82,7 +83,8 @@ pub(crate) fn setup_to_resume(setup: &Arc<Setup>, objects: &Arc<AcceptedObjects>
 }
 
 pub(crate) fn apply_readiness(setup: &Setup, traffic: &mut Traffic, objects: &Arc<AcceptedObjects>) {
-    let (config, of_files) = (&setup.config, setup.file_config().services.len());
+    let config = &setup.config;
+    let of_files = setup.file_config().services.len();
     let remembered = objects.remembered().map(|(id, at, why)| (id, at, Shortcoming::Remembered(why)));
     let unready = objects.unready().map(|(id, at, why)| (id, at, Shortcoming::Unready(why)));
     let found = remembered.chain(unready).filter_map(|(service, region, shortcoming)| {

@@ -155,7 +155,7 @@ impl Situation<'_> {
             .iter()
             .for_each(|(target, order)| put(StateKey::Drain(target.as_str()), json!(order)));
         config.pools.iter().for_each(|(id, it)| {
-            put(StateKey::Pool(config.pools.name(id)), json!(self.senses.pool_verdicts(it)))
+            put(StateKey::Pool(config.pools.name(id)), json!(self.senses.pool_verdicts(it)));
         });
         if let Some(balance) = balancer.state() {
             put(StateKey::Other(crate::steering::KEY), balance);

@@ -18,9 +18,12 @@ impl Homes {
             service: config.services.name(id).to_string(),
             regions: asked.from.regions(),
             preferred: asked.to.regions(),
-            why: asked.refusal.clone().unwrap_or_else(|| match awaits_leader(view, id, &asked.from) {
-                true => "the leader has not applied this policy yet".to_owned(),
-                false => "the new regions were not measured yet".to_owned(),
+            why: asked.refusal.clone().unwrap_or_else(|| {
+                if awaits_leader(view, id, &asked.from) {
+                    "the leader has not applied this policy yet".to_owned()
+                } else {
+                    "the new regions were not measured yet".to_owned()
+                }
             }),
             command: suggested(&order_for(view, id, asked, now), now.wall),
         });

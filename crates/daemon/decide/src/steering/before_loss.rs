@@ -37,7 +37,8 @@ impl Peaks {
         let passed = now.since(self.began);
         if passed >= PERIOD {
             let last = std::mem::take(&mut self.periods[1]);
-            (self.periods[0], self.began) = (if passed < 2 * PERIOD { last } else { Loads::new() }, now);
+            self.periods[0] = if passed < 2 * PERIOD { last } else { Loads::new() };
+            self.began = now;
         }
     }
 

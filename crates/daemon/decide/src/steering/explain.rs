@@ -50,7 +50,8 @@ impl Balancer {
         now: Now,
     ) {
         let config = &setup.config;
-        let (service, steer) = (&config.services[id], traffic.steer(config, id));
+        let service = &config.services[id];
+        let steer = traffic.steer(config, id);
         let outcomes = traffic.choice(id).into_iter().flat_map(|choice| &choice.outcomes);
         let mut rules = outcomes.map(|outcome| outcome.rule);
         if !service.steering.moves_clients()
@@ -90,8 +91,8 @@ impl Balancer {
         let settings = &config.regions[region];
         let load = match (readings.fresh(config, region, now), settings.capacity, &settings.load) {
             (Some(reading), Some(capacity), Some(load)) => {
-                let (value, target) =
-                    (show_load(reading.value), show_load(load.target * f64::from(capacity)));
+                let value = show_load(reading.value);
+                let target = show_load(load.target * f64::from(capacity));
                 format!("its load is {value} of {capacity}, with a target of {target}")
             }
             _ => "its load is not known".to_owned(),
@@ -114,7 +115,8 @@ impl Situation<'_> {
         let (end, pick) = &parts[position];
         let regions: Vec<_> =
             pick.regions().into_iter().map(|id| &**self.setup.config.regions.name(id)).collect();
-        let (all, last) = (Portion::ALL.ranks(), end.ranks() - 1);
+        let all = Portion::ALL.ranks();
+        let last = end.ranks() - 1;
         Some(format!(
             "its network has rank {rank} of {all}; ranks {start} to {last} get {}",
             listed(&regions)

@@ -50,7 +50,8 @@ pub(crate) struct Routes<'a> {
 impl<'a> Routes<'a> {
     pub(crate) fn new(setup: &'a Setup, traffic: &'a Traffic, now: Mono) -> Self {
         let mut routes = Self { setup, traffic, services: Vec::new(), now };
-        let (mut seen, mut shapes) = (HashSet::new(), HashMap::new());
+        let mut seen = HashSet::new();
+        let mut shapes = HashMap::new();
         let decided = setup.config.services.ids().filter(|id| traffic.choice(*id).is_some());
         routes.services = decided.filter(|id| seen.insert(routes.digest(*id, &mut shapes))).collect();
         routes
@@ -59,8 +60,9 @@ impl<'a> Routes<'a> {
     /// A hash of everything that decides where the clients of a service go. `shapes` caches the hashes of the
     /// classes that services share.
     fn digest(&self, id: ServiceId, shapes: &mut HashMap<*const Audience, u64>) -> u64 {
-        let (service, scene, mut hasher) =
-            (&self.setup.config.services[id], self.scene(id), DefaultHasher::new());
+        let service = &self.setup.config.services[id];
+        let scene = self.scene(id);
+        let mut hasher = DefaultHasher::new();
         match self.trees(id) {
             [only] => only.hash_shares(&mut hasher),
             trees => {
@@ -133,7 +135,8 @@ impl<'a> Routes<'a> {
         let mut cases: BTreeMap<RegionId, Vec<Shares>> = BTreeMap::new();
         let mut outlets: BTreeMap<RegionId, BTreeSet<RegionId>> = BTreeMap::new();
         for &id in &self.services {
-            let (service, present) = (&self.setup.config.services[id], self.scene(id));
+            let service = &self.setup.config.services[id];
+            let present = self.scene(id);
             let Some(chosen) = self.traffic.choice(id) else { continue };
             let readmitted: Vec<_> =
                 present.steer.readmitted.iter().copied().filter(|id| !gone.contains(id)).collect();
@@ -144,13 +147,17 @@ impl<'a> Routes<'a> {
             }
             // All of the regions are out of service, except for `serving`.
             let assume = |serving: Option<RegionId>| {
-                let (mut eligibility, mut members) = (present.eligibility.clone(), present.members.clone());
+                let mut eligibility = present.eligibility.clone();
+                let mut members = present.members.clone();
                 for &region in gone.iter().filter(|region| service.regions.contains(region)) {
-                    let (known, member) = match serving == Some(region) {
-                        true => (Some(Health::Healthy), Membership::In),
-                        false => (Some(Health::Unreachable), Membership::restored_out()),
+                    let (known, member) = if serving == Some(region) {
+                        (Some(Health::Healthy), Membership::In)
+                    } else {
+                        (Some(Health::Unreachable), Membership::restored_out())
                     };
-                    let (drained, forced, quarantined) = (false, false, false);
+                    let drained = false;
+                    let forced = false;
+                    let quarantined = false;
                     eligibility[region] =
                         Eligibility { known, drained, forced, quarantined, ..eligibility[region] };
                     members.insert(region, member);
@@ -160,18 +167,21 @@ impl<'a> Routes<'a> {
             let (eligibility, members) = assume(None);
             let assumed = Scene { eligibility: &eligibility, members: &members, steer, ..present };
             let after = (departure != Departure::Past).then(|| choose(service, self.trees(id), &assumed));
-            let (after, classes) = (after.as_ref().unwrap_or(chosen), self.trees(id).len());
+            let after = after.as_ref().unwrap_or(chosen);
+            let classes = self.trees(id).len();
             let mut all_moves = moves(chosen, after, gone, classes);
             // A region that has just left the answers still has the clients that it would get if it served.
             let has_left = |region: &&RegionId| !chosen.has(**region) && !present.eligibility[**region].fit();
-            for &from in gone.iter().filter(has_left).filter(|_| departure != Departure::Loss) {
-                let (eligibility, members) = assume(Some(from));
-                let before = choose(
-                    service,
-                    self.trees(id),
-                    &Scene { eligibility: &eligibility, members: &members, ..assumed },
-                );
-                all_moves.extend(moves(&before, after, &[from], classes));
+            if departure != Departure::Loss {
+                for &from in gone.iter().filter(has_left) {
+                    let (eligibility, members) = assume(Some(from));
+                    let before = choose(
+                        service,
+                        self.trees(id),
+                        &Scene { eligibility: &eligibility, members: &members, ..assumed },
+                    );
+                    all_moves.extend(moves(&before, after, &[from], classes));
+                }
             }
             let is_left = |region: &RegionId| !gone.contains(region) && eligibility[*region].fit();
             let targets: Vec<RegionId> = match (service.switched_by, departure) {

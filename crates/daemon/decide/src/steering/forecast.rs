@@ -67,7 +67,8 @@ impl LossForecast {
             })
         };
         let after = |to: RegionId| {
-            let (own, Range { low, high }) = (load(to)?, inflow(to, &load)?);
+            let own = load(to)?;
+            let Range { low, high } = inflow(to, &load)?;
             Some(Range { low: own + low, high: own + high })
         };
         let capacity = |region: RegionId| config.regions[region].capacity.map(f64::from);

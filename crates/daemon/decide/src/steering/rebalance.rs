@@ -29,7 +29,8 @@ impl Balancer {
     /// Tells the `capacity` stages for a plan's target region how much load to expect. A workflow moves its services to
     /// one region, so the whole load of the regions that they leave is expected there.
     pub(crate) fn add_capacity_needs(&self, situation: Situation<'_>, plan: &mut Plan) {
-        let (config, present) = (&situation.setup.config, situation.loads(self.concluded));
+        let config = &situation.setup.config;
+        let present = situation.loads(self.concluded);
         let Some(target) = config.regions.get(&plan.activate) else { return };
         let Some((capacity, settings)) = target.capacity.map(f64::from).zip(target.load.as_ref()) else {
             return;
@@ -76,10 +77,11 @@ impl Balancer {
     #[must_use]
     pub(crate) fn rebalance(&mut self, situation: Situation<'_>, now: Mono) -> Option<Vec<Event>> {
         // A site that only observes has no clients, and must not steer those of the others.
-        let peers = situation
-            .sites
-            .filter(|_| situation.setup.config.mode != Mode::Observe)
-            .and_then(Sites::peer_pools);
+        let peers = if situation.setup.config.mode == Mode::Observe {
+            None
+        } else {
+            situation.sites.and_then(Sites::peer_pools)
+        };
 
         let inputs = Inputs {
             setup: situation.setup,

@@ -110,7 +110,10 @@ impl Balancer {
         let config = &*setup.config;
         let earlier = std::mem::take(&mut self.reports);
         self.sources.clear();
-        let Some(peers) = peers.filter(|_| !is_blind && !self.has_no_rounds) else { return };
+        let Some(peers) = peers else { return };
+        if is_blind || self.has_no_rounds {
+            return;
+        }
         for pool in self.pools(inputs) {
             let loads = pool.iter().filter(|id| readings.fresh(config, **id, now).is_some()).count();
             let regions = pool.iter().map(|id| config.regions.name(*id).to_string()).collect();
@@ -133,14 +136,16 @@ impl Balancer {
         let config = &*setup.config;
         let mut out = Vec::new();
         for (id, name) in config.regions.ids().zip(config.regions.names()) {
-            let Some(eligibility) = traffic.eligibility_of(id).filter(|_| config.regions[id].load.is_some())
-            else {
+            let Some(eligibility) = traffic.eligibility_of(id) else {
                 continue;
             };
+            if config.regions[id].load.is_none() {
+                continue;
+            }
             // Before its first probe, a region may have failed while no daemon ran.
             let is_working =
                 eligibility.fit() && (!eligibility.unmeasured || config.regions[id].layers.is_empty());
-            if let Some(reading) = readings.fresh(config, id, now).filter(|_| is_working) {
+            if is_working && let Some(reading) = readings.fresh(config, id, now) {
                 self.peaks.note(name, reading.value, now);
             }
             out.extend((!eligibility.fit()).then_some(name));
@@ -170,7 +175,8 @@ impl Balancer {
             }
         }
         let member = |id: &RegionId| {
-            let (region, gain) = (&config.regions[*id], gains.get(id).copied().unwrap_or_default());
+            let region = &config.regions[*id];
+            let gain = gains.get(id).copied().unwrap_or_default();
             Some(Member {
                 name: config.regions.name(*id),
                 capacity: region.capacity?.into(),

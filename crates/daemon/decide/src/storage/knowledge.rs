@@ -90,10 +90,10 @@ impl Storage {
         let unshared =
             || RefusedKind::Invalid.because("the sites share no keys, so no rollover waits for a site");
         self.check_site_name(setup, site)?;
-        self.sites_mut()
-            .filter(|_| setup.config.store.shares_keys())
-            .ok_or_else(unshared)?
-            .roll_without(site)?;
+        if !setup.config.store.shares_keys() {
+            return Err(unshared());
+        }
+        self.sites_mut().ok_or_else(unshared)?.roll_without(site)?;
         let what = format!("key rollovers continue without {site} until it has the newest keys");
         let (what, event) = self.record_waiver(what, order, now);
         Ok((

@@ -23,7 +23,8 @@ impl Storage {
         now: Now,
     ) -> Option<(BTreeMap<String, Value>, Option<Event>)> {
         let term = self.sites_mut()?.begin_term(rng, resumed, now)?;
-        (self.epoch, self.head) = (term.epoch, term.head);
+        self.epoch = term.epoch;
+        self.head = term.head;
         Some((term.state, super::replace_engine(engine, term.engine)))
     }
 
@@ -85,7 +86,8 @@ impl Storage {
                 now,
             )
         } else {
-            sites.continue_fill(setup, rng, now).filter(|_| stands)
+            let fill = sites.continue_fill(setup, rng, now);
+            if stands { fill } else { None }
         };
         let own = sites.take_own(report, updates.served.head, now);
         Some(SharedWork { write, own, stands })

@@ -32,7 +32,7 @@ impl Storage {
             return Ok(Some(Pending::Leader(key)));
         }
         let needs_leader = self.needs_leader(engine, order, claim)?;
-        let sites = self.sites_mut().filter(|_| needs_leader);
+        let sites = if needs_leader { self.sites_mut() } else { None };
         Ok(sites.map(|sites| Pending::Leader(sites.hand_over(order, claim, now))))
     }
 
@@ -129,12 +129,10 @@ impl Storage {
                 &Vec::from_iter(config.sites.iter().map(String::as_str)),
             )));
         }
-        match self.is_shared() || site == config.site.name {
-            true => Ok(()),
-            false => {
-                Err(RefusedKind::Invalid
-                    .because(format!("the sites share no store: give this order at {site}")))
-            }
+        if self.is_shared() || site == config.site.name {
+            Ok(())
+        } else {
+            Err(RefusedKind::Invalid.because(format!("the sites share no store: give this order at {site}")))
         }
     }
 }

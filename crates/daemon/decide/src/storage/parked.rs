@@ -47,7 +47,8 @@ pub(crate) fn add_parked_dials(
 
 /// The dials of the present services, and of those that are parked.
 pub(crate) fn dials_in_force(setup: &Setup, traffic: &Traffic, parked: &BTreeMap<String, Value>) -> DialBook {
-    let (config, mut dials) = (&setup.config, local_dials(parked));
+    let config = &setup.config;
+    let mut dials = local_dials(parked);
     for service in config.services.ids().filter(|service| traffic.ordered(*service).0.is_some()) {
         let ServiceMemory { dial, left, names, .. } = traffic.memory(config, service);
         dials.set(config.services.name(service), Some(StoredDial { dial, left, at: None, names }));
@@ -85,7 +86,7 @@ pub(crate) fn park(
     for (&(service, region), state) in &senses.places {
         let place = place_name(old, service, region);
         let stays = !is_unknown_to(new, StateKey::Place(&place));
-        if let Some(known) = state.known().filter(|_| !stays) {
+        if !stays && let Some(known) = state.known() {
             park(StateKey::Place(&place), serde_json::to_value(known));
         }
     }

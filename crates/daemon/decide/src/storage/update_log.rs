@@ -113,8 +113,9 @@ impl UpdateLog {
         lookup: &dyn Fn(&str) -> Option<&'s str>,
     ) -> Option<String> {
         debug_assert!(self.queue.is_empty());
-        let (mut zones, mut heads, mut unreadable) =
-            (HashMap::<Vec<u8>, ZoneUpdates>::new(), Vec::new(), None);
+        let mut zones = HashMap::<Vec<u8>, ZoneUpdates>::new();
+        let mut heads = Vec::new();
+        let mut unreadable = None;
         let stored = |apex: &[u8]| self.stored.get(apex).cloned().unwrap_or_default();
         for (key, text) in changes {
             let read = match StateKey::parse(key) {
@@ -212,10 +213,8 @@ impl UpdateLog {
             if after.format == Format::KeyPerSet && !self.move_listed(apex, &mut writing, &mut transaction) {
                 break;
             }
-            let own = sets
-                .iter()
-                .filter(|_| after.format == Format::KeyPerSet)
-                .map(|key| set_entry(apex, after, key));
+            let own_sets: &[_] = if after.format == Format::KeyPerSet { sets } else { &[] };
+            let own = own_sets.iter().map(|key| set_entry(apex, after, key));
             let own: Vec<_> = own.collect();
             let is_large =
                 room.is_some() && (own.len() > COMMIT_MAX.values || octets(&own) > COMMIT_MAX.octets);
@@ -269,7 +268,9 @@ impl UpdateLog {
     /// Drops the commits that are not stored, because this site has lost leadership. If the write under way has reached
     /// the store, it arrives like one of another leader.
     pub fn abandon(&mut self) {
-        (self.durable, self.writing, self.newest) = (self.accepted(), None, self.stored.clone());
+        self.durable = self.accepted();
+        self.writing = None;
+        self.newest = self.stored.clone();
         self.queue.clear();
         self.listed.values_mut().for_each(|listed| listed.moved = 0);
     }

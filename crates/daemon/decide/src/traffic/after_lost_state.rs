@@ -35,7 +35,8 @@ impl TrafficEditor<'_> {
         let config = &*self.setup.config;
         let mut lines = Vec::new();
         for (service, cluster) in moved_together(self.setup) {
-            let (name, database) = (config.services.name(service), config.clusters.name(cluster));
+            let name = config.services.name(service);
+            let database = config.clusters.name(cluster);
             let Some(writer) = nodes.only_writer(self.setup, database) else {
                 continue;
             };
@@ -76,7 +77,10 @@ impl Nodes {
     fn only_writer(&self, setup: &Setup, database: &str) -> Option<RegionId> {
         let mut writers = self.probed().find(|(name, _)| *name == database)?.1.writers();
         let region = writers.next()?.0;
-        setup.config.regions.id(region).filter(|_| writers.next().is_none())
+        if writers.next().is_some() {
+            return None;
+        }
+        setup.config.regions.id(region)
     }
 }
 
@@ -85,7 +89,7 @@ fn moved_together(setup: &Setup) -> Vec<(ServiceId, ClusterId)> {
     let each = setup.workflows.iter().flat_map(|workflow| {
         let clusters = workflow.clusters();
         // With more than one cluster it is unclear which one the clients follow.
-        let cluster = clusters.first().copied().filter(|_| clusters.len() == 1);
+        let cluster = if clusters.len() == 1 { clusters.first().copied() } else { None };
         workflow.services().into_iter().filter_map(move |service| Some((service, cluster?)))
     });
     let mut each: Vec<_> = each.collect();

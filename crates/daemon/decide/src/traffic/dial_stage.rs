@@ -31,7 +31,8 @@ impl TrafficEditor<'_> {
         }
         let key = call.idempotency_key();
         let services: Vec<&str> = op.services().collect();
-        let (services, are) = (listed(&services), if services.len() > 1 { "are" } else { "is" });
+        let are = if services.len() > 1 { "are" } else { "is" };
+        let services = listed(&services);
         let dialled = |service: &str| {
             let dial = self.setup.config.services.id(service).and_then(|id| self.traffic.dial(id));
             dial.is_some_and(|dial| dial.by == key && dial.shares == op.shares)
@@ -43,8 +44,12 @@ impl TrafficEditor<'_> {
         if call.act == Act::Observe {
             return retry(format!("{services} {are} dialled to other shares"));
         }
-        if let Some((service, why)) = harm.filter(|_| !op.even_if_unfit) {
-            let (service, shares, even_if) = (service.to_owned(), op.shares.clone(), EvenIf::default());
+        if !op.even_if_unfit
+            && let Some((service, why)) = harm
+        {
+            let service = service.to_owned();
+            let shares = op.shares.clone();
+            let even_if = EvenIf::default();
             let dial =
                 OrderKind::Dial { service, shares, expires: None, even_if }.overriding(OrderGuard::Unfit);
             return retry(format!(

@@ -117,9 +117,10 @@ impl TrafficEditor<'_> {
         let config = &self.setup.config;
         let key = StateKey::Service(config.services.name(id));
         let memory = self.traffic.memory(config, id);
-        match memory == ServiceMemory::default() {
-            true => self.storage.remove_local(key),
-            false => self.storage.put_local(key, &memory),
+        if memory == ServiceMemory::default() {
+            self.storage.remove_local(key);
+        } else {
+            self.storage.put_local(key, &memory);
         }
     }
 
@@ -210,7 +211,8 @@ impl TrafficEditor<'_> {
             .set_dial(config, id, dial, now.wall)
             .map_err(|_| Refused::conflict("the service was dialled meanwhile"))?;
         self.keep_service(id);
-        let (by, reason) = (Some(order.owner), order.reason);
+        let by = Some(order.owner);
+        let reason = order.reason;
         self.events.push(Event::DialReleased { service: service.clone(), by, reason });
         Ok(format!("the policy of {service} decides again; it was dialled: {was}"))
     }
@@ -225,7 +227,8 @@ pub(crate) fn may_dial(
     shares: &BTreeMap<String, u32>,
     token: Token,
 ) -> Result<ServiceId, DialRefused> {
-    let (config, unfit) = (&setup.config, DialRefused::Unfit);
+    let config = &setup.config;
+    let unfit = DialRefused::Unfit;
     let id = config.services.id(service);
     let id = id.ok_or_else(|| unfit(format!("there is no service `{service}`")))?;
     let regions = &config.services[id].regions;

@@ -182,7 +182,8 @@ impl<'a> Partition<'a> {
             return false;
         }
 
-        let (config, senses) = (&self.situation.setup.config, self.situation.senses);
+        let config = &self.situation.setup.config;
+        let senses = self.situation.senses;
         let own_layers = config.services[service].layers.get(&region);
         let all_layers = own_layers.into_iter().chain([&config.regions[region].layers]);
         let mut applications = all_layers.filter_map(|layers| layers.get(&Layer::Service));
@@ -229,10 +230,12 @@ fn lost_databases(situation: Situation<'_>, home: RegionId) -> BTreeSet<ClusterI
 
 /// A check would wait for `time_to_truth` and for a standby to confirm the loss, and the standby is out of reach.
 fn has_lost_writer(situation: Situation<'_>, cluster: ClusterId, home: RegionId) -> bool {
-    let Some(group) = situation.servers(cluster).filter(|_| situation.writer_of(cluster) == Some(home))
-    else {
+    let Some(group) = situation.servers(cluster) else {
         return false;
     };
+    if situation.writer_of(cluster) != Some(home) {
+        return false;
+    }
     let Some(round) = &situation.senses.groups[group].round else { return false };
 
     let members = situation.setup.config.groups[group].members.iter().zip(&round.views);
@@ -244,7 +247,8 @@ fn has_lost_writer(situation: Situation<'_>, cluster: ClusterId, home: RegionId)
 }
 
 fn contact(situation: Situation<'_>, region: RegionId) -> Contact {
-    let (config, probes) = (&situation.setup.config, &situation.senses.self_check);
+    let config = &situation.setup.config;
+    let probes = &situation.senses.self_check;
     let Some(whole) = probes.contact_with(region) else { return Contact::NotProbed };
     if whole.is_silent {
         return Contact::Silent(whole.last_response);

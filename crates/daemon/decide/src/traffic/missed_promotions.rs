@@ -149,7 +149,8 @@ impl Situation<'_> {
     }
 
     fn describe_outdated_services(&self) -> Option<String> {
-        let (now, services) = (self.traffic.stepped()?, &self.setup.config.services);
+        let now = self.traffic.stepped()?;
+        let services = &self.setup.config.services;
         let names = Vec::from_iter(self.outdated_services().map(|(id, _)| &**services.name(id)));
         let commands = self
             .outdated_services()

@@ -64,21 +64,26 @@ impl TrafficEditor<'_> {
         let before = |service: &str| undone.before.get(service).cloned().unwrap_or_default();
         // All are checked before the first one is changed.
         let against = ours.iter().find_map(|(service, id, _)| self.against_return(*id, &before(service)));
-        if let Some(why) = against.filter(|_| !call.approved) {
+        if !call.approved
+            && let Some(why) = against
+        {
             let question = format!("{why}. Send the clients of {} back all the same?", listed(&services));
             return Outcome::Ask { question, hazards: Vec::new(), shut: None };
         }
         let mut details = Vec::new();
         for (service, id, dial) in ours {
             let Dialled { shares, expires, out, left } = before(service);
-            details.push(match shares.is_empty() {
-                true => format!("the policy of {service} decides again"),
-                false => format!("{service} is dialled as before: {}", describe_shares(&shares)),
+            details.push(if shares.is_empty() {
+                format!("the policy of {service} decides again")
+            } else {
+                format!("{service} is dialled as before: {}", describe_shares(&shares))
             });
-            let (by, reason) = (key.clone(), format!("`{}` was undone", undone.stage));
-            self.events.push(match shares.is_empty() {
-                true => Event::DialReleased { service: service.to_owned(), by: Some(by), reason },
-                false => Event::Dialled { service: service.to_owned(), shares: shares.clone(), by, reason },
+            let by = key.clone();
+            let reason = format!("`{}` was undone", undone.stage);
+            self.events.push(if shares.is_empty() {
+                Event::DialReleased { service: service.to_owned(), by: Some(by), reason }
+            } else {
+                Event::Dialled { service: service.to_owned(), shares: shares.clone(), by, reason }
             });
             let expires = expires.map(Expiry::from);
             let dial = Dial { shares, expires, token: call.token, by: key.clone(), ..dial };

@@ -92,7 +92,7 @@ impl Triggers {
         now: Mono,
     ) -> (String, String) {
         let use_ = &situation.setup.config.workflows[workflow];
-        let sites = situation.sites.filter(|_| !use_.when.is_empty() || !use_.returns.is_empty());
+        let sites = if !use_.when.is_empty() || !use_.returns.is_empty() { situation.sites } else { None };
         let elsewhere =
             sites.and_then(|sites| sites.trigger_elsewhere(&situation.setup.workflows[workflow].name));
         elsewhere.unwrap_or_else(|| self.describe_own_triggers(situation, workflow, now))
@@ -127,7 +127,8 @@ impl Triggers {
 impl Situation<'_> {
     /// The state of one trigger, and a text about it.
     pub(crate) fn describe_watch(&self, watch: &Watch, now: Mono) -> (String, String) {
-        let (trigger, state) = (watch.trigger(self.setup), &watch.state);
+        let trigger = watch.trigger(self.setup);
+        let state = &watch.state;
         let region = self.setup.config.regions.name(trigger.region);
         let description = match state {
             TriggerState::Idle => String::new(),
@@ -146,14 +147,12 @@ impl Situation<'_> {
             }
             TriggerState::Holding { .. } => {
                 let left = state.due_in(trigger, now).unwrap_or_default();
-                match left.is_zero() {
-                    true => format!(
+                if left.is_zero() {
+                    format!(
                         "{region} changed health; the workflow starts as soon as {region} can be measured"
-                    ),
-                    false => format!(
-                        "{region} changed health; the workflow starts in {}",
-                        show_span(round_up(left))
-                    ),
+                    )
+                } else {
+                    format!("{region} changed health; the workflow starts in {}", show_span(round_up(left)))
                 }
             }
             TriggerState::Blocked { why, .. } => why.clone(),

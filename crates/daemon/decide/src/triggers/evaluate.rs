@@ -63,7 +63,10 @@ impl Triggers {
     fn update_forecast(&mut self, situation: Situation<'_>, position: usize, is_due: bool, now: Now) -> bool {
         let watch = &mut self.watches[position];
         let Some(turn) = watch.state.turn() else {
-            (watch.asks, watch.has_arrived, watch.not_before, watch.behind) = (false, false, None, None);
+            watch.asks = false;
+            watch.has_arrived = false;
+            watch.not_before = None;
+            watch.behind = None;
             return true;
         };
         if let Some((last_forecast, at, may_start)) = watch.last_forecast
@@ -73,22 +76,23 @@ impl Triggers {
         {
             return may_start;
         }
-        let (decision, ends) = match situation.is_open_question(&self.watches[position], turn) {
-            true => self.decide(situation, &self.watches[position], now),
+        let (decision, ends) = if situation.is_open_question(&self.watches[position], turn) {
+            self.decide(situation, &self.watches[position], now)
+        } else if matches!(self.watches[position].state, TriggerState::Left { .. }) {
             // Operators would otherwise hear that the way back is blocked, while a workflow moves towards this region.
-            false if matches!(self.watches[position].state, TriggerState::Left { .. }) => {
-                match self.decide(situation, &self.watches[position], now) {
-                    stay @ (MoveDecision::Stay(_), _) => stay,
-                    _ => (MoveDecision::Move, None),
-                }
+            match self.decide(situation, &self.watches[position], now) {
+                stay @ (MoveDecision::Stay(_), _) => stay,
+                _ => (MoveDecision::Move, None),
             }
-            false => (MoveDecision::Move, None),
+        } else {
+            (MoveDecision::Move, None)
         };
         let watch = &mut self.watches[position];
         let asked = std::mem::take(&mut watch.asks);
         let had_arrived =
             std::mem::replace(&mut watch.has_arrived, decision == MoveDecision::Wait(Wait::Arrived));
-        (watch.not_before, watch.behind) = (None, None);
+        watch.not_before = None;
+        watch.behind = None;
         let mut may_start = false;
         match decision {
             // A blocker is reported when the start fails, because it may end within the hold-down.
@@ -101,7 +105,7 @@ impl Triggers {
                 }
             }
             MoveDecision::Stay(Stay::NothingToMove { source } | Stay::Recovered { region: source, .. }) => {
-                watch.state.leave(source)
+                watch.state.leave(source);
             }
             MoveDecision::Wait(Wait::Behind(why)) => {
                 watch.state.hold(now.mono);
@@ -168,36 +172,37 @@ impl Triggers {
         {
             return None;
         }
-        let (watch, config) = (&self.watches[position], &situation.setup.config);
+        let watch = &self.watches[position];
+        let config = &situation.setup.config;
         let (state, description) = situation.describe_watch(watch, now.mono);
         let workflow = &situation.setup.workflows[watch.workflow].name;
         let region = config.regions.name(watch.trigger(situation.setup).region);
         let about = watch.notified_as.clone().unwrap_or_else(|| {
             format!("{workflow}-{}-{}", watch.state.turn().unwrap_or_default(), region.replace('-', "_"))
         });
-        let message = match is_over {
-            true if description.is_empty() => {
-                let description = situation.describe_health(watch.trigger(situation.setup).region);
-                format!("{workflow} is no longer blocked: {description}")
-            }
-            true => format!("{workflow} is no longer blocked: {description}"),
-            false => {
-                let disagreement = situation.agreement().disagreement(region).map(|it| format!("\n{it}."));
-                format!(
-                    "{workflow} cannot start automatically: {description}{}",
-                    disagreement.unwrap_or_default()
-                )
-            }
+        let message = if !is_over {
+            let disagreement = situation.agreement().disagreement(region).map(|it| format!("\n{it}."));
+            format!(
+                "{workflow} cannot start automatically: {description}{}",
+                disagreement.unwrap_or_default()
+            )
+        } else if description.is_empty() {
+            let description = situation.describe_health(watch.trigger(situation.setup).region);
+            format!("{workflow} is no longer blocked: {description}")
+        } else {
+            format!("{workflow} is no longer blocked: {description}")
         };
         let notice = Notice::new(&about, &state, &message, is_over).for_workflow(workflow);
         let watch = &mut self.watches[position];
-        (watch.notified_as, watch.blocked) = (Some(about).filter(|_| !is_over), None);
+        watch.notified_as = if is_over { None } else { Some(about) };
+        watch.blocked = None;
         Some(notice)
     }
 
     /// Advances one trigger. Returns the occasion for which its workflow must start now.
     pub(crate) fn step(&mut self, situation: Situation<'_>, position: usize, now: Now) -> Option<u64> {
-        let (setup, situation) = (situation.setup, self.watches[position].narrow(situation));
+        let setup = situation.setup;
+        let situation = self.watches[position].narrow(situation);
         let trigger = self.watches[position].trigger(setup);
         let region = situation.agreed(trigger.region);
         let due = self.watches[position].state.step(trigger, region, now.mono);
@@ -211,7 +216,7 @@ impl Triggers {
             self.watches[position].state.block(Blocker::NeverHealthy { region }.to_string());
         }
         let may_start = self.update_forecast(situation, position, due.is_some(), now);
-        due.filter(|_| may_start && self.watches[position].starting.is_none())
+        if may_start && self.watches[position].starting.is_none() { due } else { None }
     }
 
     /// The services of the workflows that are about to start.
@@ -222,7 +227,7 @@ impl Triggers {
     ) -> impl Iterator<Item = (ServiceId, Approach)> {
         self.watches.iter().filter(|watch| watch.state.waits()).flat_map(move |watch| {
             let may_start = watch.not_before.is_none() && !watch.state.is_of_turn_0();
-            let due = watch.state.due_in(watch.trigger(setup), now).filter(|_| may_start);
+            let due = if may_start { watch.state.due_in(watch.trigger(setup), now) } else { None };
             let services =
                 setup.workflows[watch.workflow].stages.iter().flat_map(|stage| stage.spec.services());
             services.map(move |id| (*id, due.map_or(Approach::Held, Approach::In)))
@@ -252,7 +257,8 @@ impl Triggers {
     ) -> Vec<Output> {
         let mut outputs = Vec::new();
         let watch = &self.watches[position];
-        let (setup, situation) = (situation.setup, watch.narrow(situation));
+        let setup = situation.setup;
+        let situation = watch.narrow(situation);
         if watch.state != *before {
             let (state, mut description) = situation.describe_watch(watch, now.mono);
             if description.is_empty() && self.watches_of(watch.workflow).len() > 1 {
@@ -275,11 +281,10 @@ impl Triggers {
     ) -> Result<(Plan, Cause), Refusal> {
         let setup = planner.situation.setup;
         let watch = &self.watches[position];
-        let (workflow, trigger) = (&setup.workflows[watch.workflow], watch.trigger(setup));
-        let (region, name) = (
-            watch.narrow(planner.situation).agreed(trigger.region),
-            setup.config.regions.name(trigger.region),
-        );
+        let workflow = &setup.workflows[watch.workflow];
+        let trigger = watch.trigger(setup);
+        let region = watch.narrow(planner.situation).agreed(trigger.region);
+        let name = setup.config.regions.name(trigger.region);
         if let Some(generation) =
             watch.narrow(planner.situation).ran(&workflow.name, trigger.region).filter(|ran| *ran >= occasion)
         {
@@ -301,7 +306,9 @@ impl Triggers {
         // unless this one would start in its place.
         let would_start =
             matches!(decision, MoveDecision::Move | MoveDecision::Ask(FailoverQuestion::Confirm { .. }));
-        if let Some(first) = objections.into_iter().next().filter(|_| !(is_busy && would_start)) {
+        if let Some(first) = objections.into_iter().next()
+            && !(is_busy && would_start)
+        {
             return Err(Refusal::Unfit(first.why));
         }
         let known = region.known().expect("a region that has flipped has a known health");
@@ -333,7 +340,8 @@ impl Triggers {
 impl Situation<'_> {
     /// Whether a forecast makes sense: not if the workflow has already started, automatically or by an operator.
     fn is_open_question(&self, watch: &Watch, turn: u64) -> bool {
-        let (workflow, region) = (watch.names(self.setup).0, watch.trigger(self.setup).region);
+        let workflow = watch.names(self.setup).0;
+        let region = watch.trigger(self.setup).region;
         turn > self.ran(workflow, region).unwrap_or_default() && self.agreed(region).was_measured()
             && !self.engine.runs(workflow)
             // Without a store the last orders may be unknown. The trigger is blocked when it is due, and says so.
@@ -343,7 +351,8 @@ impl Situation<'_> {
     /// The end of a question: the objections to the move, and the command that makes it.
     fn advice_to_move(&self, workflow: &Workflow, ends: Ends, now: Now) -> String {
         let config = &self.setup.config;
-        let (from, to) = (config.regions.name(ends.deactivate), config.regions.name(ends.activate));
+        let from = config.regions.name(ends.deactivate);
+        let to = config.regions.name(ends.activate);
         let run = OrderKind::Run {
             workflow: workflow.name.clone(),
             activate: Some(to.to_string()),

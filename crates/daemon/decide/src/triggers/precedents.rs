@@ -49,7 +49,11 @@ impl Triggers {
         let stuck = |how: &str| Some(Stuck(format!("it comes after {name}, which {how}")));
         if engine.runs(name) {
             let plan = engine.open_of(name).and_then(|(id, _)| engine.plan(id));
-            return awaited().filter(|_| plan.is_none_or(|it| situation.is_source(from, &it.deactivate)));
+            return if plan.is_none_or(|it| situation.is_source(from, &it.deactivate)) {
+                awaited()
+            } else {
+                None
+            };
         }
         if from.and_then(|from| situation.still_in(workflow, from)).is_some_and(|it| it.is_empty()) {
             return None;

@@ -231,7 +231,8 @@ impl Triggers {
         watch.state = state;
         if situation.storage.decides() {
             if has_changed {
-                let (state, description) = (watch.state.as_str().to_owned(), watch.state.describe(&key));
+                let state = watch.state.as_str().to_owned();
+                let description = watch.state.describe(&key);
                 outputs.push(Event::Trigger { workflow: key.workflow.clone(), state, description }.into());
             }
             outputs.extend(notify_blocked_return(&key, &mut watch, now.mono).map(Output::Notice));
@@ -261,8 +262,8 @@ impl Situation<'_> {
     pub fn awaited_returns(&self, workflow: usize) -> impl Iterator<Item = String> {
         let config = &self.setup.config;
         config.workflows[workflow].returns.iter().map(|trigger| {
-            let (region, cluster) =
-                (config.regions.name(trigger.region), config.clusters.name(trigger.cluster));
+            let region = config.regions.name(trigger.region);
+            let cluster = config.clusters.name(trigger.cluster);
             format!("{region} returns to {cluster} for {}", show_span(trigger.hold))
         })
     }
@@ -297,7 +298,8 @@ pub(crate) fn skip_return(engine: &mut Engine, storage: &mut Storage, workflow: 
 
 /// Notifies the channels of a block that has lasted for [`NOTIFY_BLOCKED_AFTER`], and of its end.
 fn notify_blocked_return(key: &Key, watch: &mut Watch, now: Mono) -> Option<Notice> {
-    let (Key { workflow, cluster, region }, state) = (key, watch.state.as_str());
+    let Key { workflow, cluster, region } = key;
+    let state = watch.state.as_str();
     if !matches!(watch.state, ReturnState::Blocked(_)) {
         watch.blocked_since = None;
         if let Some(about) = watch.notified_as.take() {

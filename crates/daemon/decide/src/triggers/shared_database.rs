@@ -75,7 +75,8 @@ pub(crate) struct FollowerWork {
 
 impl Triggers {
     pub(crate) fn review_followers(&mut self, planner: Planner<'_>, now: Now) -> FollowerWork {
-        let (situation, mut work) = (planner.situation, FollowerWork::default());
+        let situation = planner.situation;
+        let mut work = FollowerWork::default();
         let head = situation.storage.head();
         if !situation.storage.decides() {
             self.followers = Followers::default();
@@ -129,7 +130,8 @@ impl Triggers {
             planner.finished_promotion(cluster).filter(|(it, _)| it.occasion.is_some())?;
         let generation =
             promotion.execution.number().filter(|it| self.followers.completed.get(&cluster) != Some(it))?;
-        let (mut found, mut is_complete) = (Vec::new(), true);
+        let mut found = Vec::new();
+        let mut is_complete = true;
         for &workflow in setup.fleet.promoters(cluster) {
             let name = &setup.workflows[workflow].name;
             let mark = Mark {
@@ -142,7 +144,9 @@ impl Triggers {
             }
             is_complete = false;
             let has_tried = engine.last_ended(name).is_some_and(|it| it.id.number() >= Some(generation));
-            match planner.situation.way_to_writer(workflow, promotion, writer).filter(|_| !has_tried) {
+            let way =
+                if has_tried { None } else { planner.situation.way_to_writer(workflow, promotion, writer) };
+            match way {
                 _ if engine.runs(name) => {}
                 Some(ends) => found.push(Follower { workflow, cluster, promotion, ends, mark }),
                 None => marks.push(mark),

@@ -67,7 +67,7 @@ impl Triggers {
                 }
             };
             outputs.extend(self.report_stall(situation, position, &mut outage, now));
-            self.get_mut(position).outage = Some(outage).filter(|_| is_lost);
+            self.get_mut(position).outage = if is_lost { Some(outage) } else { None };
         }
         outputs
     }
@@ -85,8 +85,8 @@ impl Triggers {
         }
         let watch = self.all()[position].clone();
         let (workflow, region) = watch.names(situation.setup);
-        let (name, incident) =
-            (trigger_name(workflow, region), format!("{workflow}-stalled-{}", region.replace('-', "_")));
+        let name = trigger_name(workflow, region);
+        let incident = format!("{workflow}-stalled-{}", region.replace('-', "_"));
         let Some(since) = outage.stalled else {
             if std::mem::take(&mut outage.notified) {
                 let message = format!("{workflow} is no longer stalled for {region}.");
@@ -96,12 +96,15 @@ impl Triggers {
             }
             return None;
         };
-        let reporter =
-            Some(situation.storage.epoch()).filter(|_| self.is_reported_by_leader(situation, &watch));
+        let reporter = if self.is_reported_by_leader(situation, &watch) {
+            Some(situation.storage.epoch())
+        } else {
+            None
+        };
         let age = now.mono.since(since.mono);
         // The leader has sent its notification once the trigger has been blocked for long enough.
         if !was_stalled || (reporter != outage.reporter && age < NOTIFY_BLOCKED_AFTER) {
-            outage.reporter = reporter.filter(|_| !was_stalled);
+            outage.reporter = if was_stalled { None } else { reporter };
         }
         // A trigger that ceases to be blocked is about to start.
         let is_starting = age < NOTIFY_BLOCKED_AFTER
@@ -135,11 +138,12 @@ impl Triggers {
 
     /// Whether the leader notifies the channels itself: of a blocked trigger, or of an execution that has failed.
     fn is_reported_by_leader(&self, situation: Situation<'_>, watch: &Watch) -> bool {
-        let (workflow, region) =
-            (&situation.setup.workflows[watch.workflow], watch.trigger(situation.setup).region);
-        let is_blocked = match situation.storage.decides() {
-            true => matches!(watch.state, TriggerState::Blocked { .. }),
-            false => self.describe_leader_triggers(situation, watch.workflow, Mono::default()).0 == "blocked",
+        let workflow = &situation.setup.workflows[watch.workflow];
+        let region = watch.trigger(situation.setup).region;
+        let is_blocked = if situation.storage.decides() {
+            matches!(watch.state, TriggerState::Blocked { .. })
+        } else {
+            self.describe_leader_triggers(situation, watch.workflow, Mono::default()).0 == "blocked"
         };
         let has_failed =
             situation.run_for_outage(workflow, region).is_some_and(|view| view.state == State::Failed);
@@ -190,19 +194,21 @@ impl Triggers {
     /// Why a trigger has not started its workflow.
     pub(crate) fn stall_cause(&self, situation: Situation<'_>, watch: &Watch, now: Mono) -> String {
         let situation = watch.narrow(situation);
-        let (workflow, trigger) =
-            (&situation.setup.workflows[watch.workflow], watch.trigger(situation.setup));
+        let workflow = &situation.setup.workflows[watch.workflow];
+        let trigger = watch.trigger(situation.setup);
         if let Some(why) =
             situation.sites.and_then(|sites| sites.obstacle(situation.setup, &workflow.name, trigger))
         {
             return why;
         }
-        if let Some(why) =
-            situation.storage.store_trouble().filter(|_| situation.engine.has_open(&workflow.name))
+        if let Some(why) = situation.storage.store_trouble()
+            && situation.engine.has_open(&workflow.name)
         {
             return format!("its execution is paused, because the store fails: {why}");
         }
-        if let Some(why) = situation.storage.store_trouble().filter(|_| watch.starting.is_some()) {
+        if watch.starting.is_some()
+            && let Some(why) = situation.storage.store_trouble()
+        {
             return format!("its start cannot be stored: {why}");
         }
         if let Some(view) = situation.run_for_outage(workflow, trigger.region) {
@@ -212,9 +218,10 @@ impl Triggers {
                 view.state.describe()
             );
         }
-        let description = match situation.storage.decides() {
-            true => situation.describe_watch(watch, now).1,
-            false => self.describe_leader_triggers(situation, watch.workflow, now).1,
+        let description = if situation.storage.decides() {
+            situation.describe_watch(watch, now).1
+        } else {
+            self.describe_leader_triggers(situation, watch.workflow, now).1
         };
         let health = situation.agreed(trigger.region).last_health();
         if description.is_empty() {
@@ -227,7 +234,8 @@ impl Triggers {
 
 impl Situation<'_> {
     fn is_stalled(&self, watch: &Watch) -> bool {
-        let (workflow, region) = (&self.setup.workflows[watch.workflow], watch.trigger(self.setup).region);
+        let workflow = &self.setup.workflows[watch.workflow];
+        let region = watch.trigger(self.setup).region;
         if self.agreement().outvotes_this_site(region) {
             return false;
         }
@@ -267,7 +275,8 @@ impl Situation<'_> {
     /// The order that comes first in getting clients out of the region, and whether it would be accepted now.
     fn stall_override(&self, watch: &Watch, now: Now) -> (OrderKind, bool) {
         let config = &self.setup.config;
-        let (workflow, trigger) = (&self.setup.workflows[watch.workflow], watch.trigger(self.setup));
+        let workflow = &self.setup.workflows[watch.workflow];
+        let trigger = watch.trigger(self.setup);
         let ends = self.ends(workflow, Wish::of(trigger), &|_| true);
         let ends = ends.or_else(|_| workflow.ends(config, Wish::of(trigger), &|_| true)).ok();
         let from = ends.map_or(trigger.region, |ends| ends.deactivate);

@@ -20,7 +20,8 @@ impl<'a> Situation<'a> {
         recovered: &dyn Fn(&str) -> Option<Mono>,
         now: Now,
     ) -> (MoveDecision<'a>, Option<Ends>) {
-        let (own, wider) = (self.for_triggers_of(&workflow.name), self.for_targets_of(&workflow.name));
+        let own = self.for_triggers_of(&workflow.name);
+        let wider = self.for_targets_of(&workflow.name);
         match own.decide_in_scope(workflow, trigger, precedent, recovered, now) {
             // A service that fails in the target too must not keep the rest of the workflow in a lost region.
             (MoveDecision::Wait(Wait::Blocked(Blocker::UnfitTarget(_) | Blocker::NoTarget(_))), _)

@@ -17,9 +17,12 @@ impl Situation<'_> {
     pub(crate) fn choose_candidate(&self, op: &mut DatabaseOp) {
         let group = self.setup.config.clusters.id(&op.cluster).and_then(|cluster| self.servers(cluster));
         let round = group.and_then(|group| self.senses.groups[group].round.as_ref());
-        let Some(round) = round.filter(|_| op.role == DatabaseRole::Writer && op.patroni.is_none()) else {
+        let Some(round) = round else {
             return;
         };
+        if op.role != DatabaseRole::Writer || op.patroni.is_some() {
+            return;
+        }
         // Plan and round list the servers in the order of the configuration.
         let own: Vec<usize> = (0..op.nodes.len()).filter(|at| op.nodes[*at].region == op.region).collect();
         let has_diverged =
@@ -34,11 +37,11 @@ impl Situation<'_> {
 impl Planner<'_> {
     /// The regions of a database to which an execution's workflow could not be run instead.
     pub(crate) fn closed_regions(&self, execution: &ExecutionId, op: &DatabaseOp, now: Now) -> Vec<String> {
-        let own = self
-            .situation
-            .engine
-            .plan(execution)
-            .filter(|_| op.role == DatabaseRole::Writer && op.nodes.len() > 2);
+        let own = if op.role == DatabaseRole::Writer && op.nodes.len() > 2 {
+            self.situation.engine.plan(execution)
+        } else {
+            None
+        };
         let Some(own) = own else { return Vec::new() };
         let is_open = |region: &str| {
             self.plan(&own.workflow, Some(region), &own.deactivate, &BTreeMap::new()).is_ok_and(|plan| {

@@ -70,17 +70,16 @@ impl Planner<'_> {
     pub(crate) fn database_alert(&self, cluster: &str, kind: AlertKind, now: Now) -> Option<AlertView> {
         let database = self.oversight.database(cluster)?;
         let (problem, since) = database.alerts.raised(kind)?;
-        let (what, order) = match database.alerts.is_present(kind) {
-            true => {
-                let last = self.oversight.last_promotion(self.situation.engine, cluster);
-                let disagreement = describe::disagreement(database, &self.situation.setup.config.site.name);
-                let Remedy { advice, order } = self.remedy(database, problem, now);
-                (
-                    format!("{} {disagreement}{advice}", describe::problem(database, problem, last)),
-                    order.map(|order| *order),
-                )
-            }
-            false => (format!("The alert {} for `{cluster}` is about to be resolved.", kind.as_str()), None),
+        let (what, order) = if database.alerts.is_present(kind) {
+            let last = self.oversight.last_promotion(self.situation.engine, cluster);
+            let disagreement = describe::disagreement(database, &self.situation.setup.config.site.name);
+            let Remedy { advice, order } = self.remedy(database, problem, now);
+            (
+                format!("{} {disagreement}{advice}", describe::problem(database, problem, last)),
+                order.map(|order| *order),
+            )
+        } else {
+            (format!("The alert {} for `{cluster}` is about to be resolved.", kind.as_str()), None)
         };
         let command = order.as_ref().map(|order| command(order, kind.as_str(), now.wall));
         Some(AlertView { cluster: cluster.to_owned(), kind, since, what, command, order })
@@ -142,7 +141,7 @@ impl Planner<'_> {
                     || (!database.alerts.is_present(AlertKind::ReplacedWriter)
                         && database.having(NodeRole::Fenced).next().is_none()
                         && Some(database.probed()[to].progress.0) == newest);
-                let dial = self.situation.dial_to(routes, region(to), now).filter(|_| is_trusted);
+                let dial = if is_trusted { self.situation.dial_to(routes, region(to), now) } else { None };
                 let run =
                     || self.move_to(database, problem, routes.first().map(|it| &*it.region), region(to), now);
                 let is_one = routes.iter().all(|route| route.service == routes[0].service);
@@ -182,16 +181,15 @@ impl Planner<'_> {
             Problem::DivergedStandbys(servers) => return self.rebuild(database, servers[0], now),
             Problem::IdleSlots(slots) => return drop_slots(database, slots),
             Problem::Asynchronous(server, statements) => {
-                return Remedy::none(match statements.is_empty() {
-                    true => {
-                        "It needs the semi-synchronous plug-in, and a connected replica that has it enabled."
-                            .to_owned()
-                    }
-                    false => format!(
+                return Remedy::none(if statements.is_empty() {
+                    "It needs the semi-synchronous plug-in, and a connected replica that has it enabled."
+                        .to_owned()
+                } else {
+                    format!(
                         "Once a semi-synchronous replica follows it, on {}: {};",
                         database.name_of(*server),
                         statements.join("; ")
-                    ),
+                    )
                 });
             }
             Problem::LoweredDurability(_) => {
@@ -214,13 +212,16 @@ impl Planner<'_> {
 
     /// How to give a diverged standby the writer's data.
     fn rebuild(&self, database: &Database, server: usize, now: Now) -> Remedy {
-        let (op, name, region) = (&database.scope.op, database.name_of(server), database.region_of(server));
+        let op = &database.scope.op;
+        let name = database.name_of(server);
+        let region = database.region_of(server);
         let confirm = OrderKind::ConfirmStandby {
             cluster: op.cluster.clone(),
             server: op.nodes[server].target.address.to_string(),
         };
         let writer = database.replication().only_writer().map(|at| database.region_of(at));
-        let run = writer.filter(|_| !op.is_managed()).and_then(|writer| {
+        let unmanaged_writer = if op.is_managed() { None } else { writer };
+        let run = unmanaged_writer.and_then(|writer| {
             let mut own = return_triggers(self.situation.setup)
                 .filter(|(_, trigger)| trigger.cluster == database.scope.id);
             let plan = own.find_map(|(workflow, _)| {
@@ -356,8 +357,13 @@ impl Situation<'_> {
         let standby = database.having(NodeRole::Standby).filter(|at| !was_writer(at)).max_by_key(rank);
         let progress = |at: usize| database.probed()[at].progress;
         // Patroni begins timelines in each region, so that they cannot be compared.
-        let primaries = database.having(NodeRole::Fenced).filter(|_| !database.scope.op.is_managed());
+        let primaries = if database.scope.op.is_managed() {
+            Vec::new()
+        } else {
+            database.having(NodeRole::Fenced).collect()
+        };
         let newest = primaries
+            .into_iter()
             .filter(|at| !self.engine.owes_for(database.region_of(*at), &database.scope.op.cluster))
             .max_by_key(|at| progress(*at));
         let stays_behind = |standby: usize, primary: usize| {
@@ -369,13 +375,15 @@ impl Situation<'_> {
         let is_idle = |at: usize| matches!(database.probed()[at].role, NodeRole::Fenced | NodeRole::Standby);
         // The role never moves within a region, so no server there may be down or a primary that hangs.
         let own: Vec<usize> = (0..database.probed().len()).filter(was_writer).collect();
-        standby.or(own.first().copied().filter(|_| own.iter().copied().all(is_idle)))
+        let first_idle = if own.iter().copied().all(is_idle) { own.first().copied() } else { None };
+        standby.or(first_idle)
     }
 
     /// The dial that sends the clients of the first route to a region; `None` if it would be refused, or would take
     /// them away from the writer of another database.
     fn dial_to(&self, routes: &[Route], region: &str, now: Now) -> Option<OrderKind> {
-        let (config, service) = (&self.setup.config, routes.first()?.service.clone());
+        let config = &self.setup.config;
+        let service = routes.first()?.service.clone();
         let regions = &config.services.get(&service)?.regions;
         config.regions.id(region).filter(|id| {
             regions.contains(id) && self.engine.barring_obligation(region, Some(&service), &[], now).is_none()
@@ -400,9 +408,9 @@ impl Situation<'_> {
         });
         let cancel = decision.choices.iter().find(|verb| **verb == OrderVerb::Cancel && !helps);
         let verb = cancel.or(decision.choices.first()).copied().unwrap_or(OrderVerb::Cancel);
-        let of = match decision.stage.clone().filter(|_| verb.is_for_a_stage()) {
-            Some(stage) => Subject::Stage { execution: id.clone(), stage },
-            None => Subject::Execution(id.clone()),
+        let of = match decision.stage.clone() {
+            Some(stage) if verb.is_for_a_stage() => Subject::Stage { execution: id.clone(), stage },
+            _ => Subject::Execution(id.clone()),
         };
         let advice = match verb {
             OrderVerb::NotApplied => {
@@ -413,7 +421,7 @@ impl Situation<'_> {
                 format!("{id} waits for an operator. Read `pointsman workflow show {id}`, then continue it:")
             }
         };
-        let question = decision.question.clone().filter(|_| verb.answers_a_question());
+        let question = if verb.answers_a_question() { decision.question.clone() } else { None };
         let steer = OrderKind::Steer { of, verb, question, even_if: EvenIf::default() };
         let objections = self.against(&steer, now);
         Remedy::order(advice, overriding_all(steer, objections).unwrap_or_else(OrderKind::resolve))

@@ -45,8 +45,9 @@ impl Situation<'_> {
             let why = self.is_over(&plan.activate, until, now)?;
             let from = until.min(now);
             is_due(from, BACK_EVERY[0], after, now).then(|| {
-                let (of, verb, even_if) =
-                    (Subject::Execution(id.clone()), OrderVerb::Cancel, EvenIf::default());
+                let of = Subject::Execution(id.clone());
+                let verb = OrderVerb::Cancel;
+                let even_if = EvenIf::default();
                 order(&plan.workflow, why, OrderKind::Steer { of, verb, question: None, even_if })
             })
         });
@@ -79,9 +80,10 @@ impl Situation<'_> {
 
     /// Why a whole drill must end; `None` if it may continue.
     fn is_over(&self, region: &str, until: Timestamp, now: Timestamp) -> Option<String> {
-        match self.is_bad(region) {
-            true => Some(format!("{region} has failed during the drill")),
-            false => (until <= now).then(|| "the time of the drill is over".to_owned()),
+        if self.is_bad(region) {
+            Some(format!("{region} has failed during the drill"))
+        } else {
+            (until <= now).then(|| "the time of the drill is over".to_owned())
         }
     }
 
@@ -157,7 +159,10 @@ impl Situation<'_> {
         // The name of a real workflow can have the suffix too.
         let is_configured = self.setup.workflows.iter().any(|workflow| workflow.name == view.workflow);
         let is_drill = !is_configured && view.is_partial_drill();
-        view.workflow.strip_suffix(DRILL).filter(|_| is_drill).unwrap_or(&view.workflow)
+        match view.workflow.strip_suffix(DRILL) {
+            Some(name) if is_drill => name,
+            _ => &view.workflow,
+        }
     }
 
     /// Why clients of a service cannot try another region; `None` if they can.
@@ -165,13 +170,14 @@ impl Situation<'_> {
         let config = &self.setup.config;
         let id = config.services.id(name)?;
         if config.services[id].switched_by == SwitchedBy::Workflow {
-            return Some(match self.clusters_of(id).is_empty() {
-                false => format!(
-                    "`{name}` moves with its database, which a drill leaves where it is: clients in {to} could not write"
-                ),
-                true => format!(
+            return Some(if self.clusters_of(id).is_empty() {
+                format!(
                     "`{name}` has `switched_by: workflow`, so {to} may need the workflow's other stages to serve it: run the drill with `--whole`"
-                ),
+                )
+            } else {
+                format!(
+                    "`{name}` moves with its database, which a drill leaves where it is: clients in {to} could not write"
+                )
             });
         }
         self.conflicting_dial(id)
@@ -210,8 +216,10 @@ impl Situation<'_> {
     /// the dial would be lost.
     fn conflicting_dial(&self, service: ServiceId) -> Option<String> {
         let services = &self.setup.config.services;
-        let dial =
-            self.traffic.dial(service).filter(|_| services[service].switched_by == SwitchedBy::Health)?;
+        let dial = self.traffic.dial(service)?;
+        if services[service].switched_by != SwitchedBy::Health {
+            return None;
+        }
         Some(format!("`{}` is dialled by {}: release it first", services.name(service), dial.by))
     }
 
@@ -222,9 +230,10 @@ impl Situation<'_> {
     pub(crate) fn whole_drill(&self, plan: Plan, until: Timestamp) -> Result<Plan, String> {
         let services = dialled(&plan).into_iter().filter_map(|name| self.setup.config.services.id(name));
         let refused: Vec<String> = services.filter_map(|id| self.conflicting_dial(id)).collect();
-        match refused.is_empty() {
-            true => Ok(Plan { drill: Some(Drill::There { until }), ..plan }),
-            false => Err(refused.join("\n")),
+        if refused.is_empty() {
+            Ok(Plan { drill: Some(Drill::There { until }), ..plan })
+        } else {
+            Err(refused.join("\n"))
         }
     }
 
@@ -238,7 +247,8 @@ impl Situation<'_> {
     /// Executions that have moved something for a whole drill, each with its end. A workflow that has run since then,
     /// for a real failover or in reverse, leaves nothing to move back.
     fn unreturned(&self, now: Timestamp) -> impl Iterator<Item = (&ExecutionView, Timestamp)> {
-        let (oldest, mut later) = (now - 2 * OVERRIDE_SPAN_MAX, BTreeSet::new());
+        let oldest = now - 2 * OVERRIDE_SPAN_MAX;
+        let mut later = BTreeSet::new();
         self.engine.settled().rev().take_while(move |view| view.started > oldest).filter_map(move |view| {
             let is_last = later.insert(view.workflow.as_str());
             let Some(Drill::There { until }) = view.drill else { return None };

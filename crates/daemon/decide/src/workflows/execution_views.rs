@@ -18,8 +18,10 @@ impl Oversight {
         let seen = nodes.seen(situation, services);
         for view in views.iter_mut() {
             // First, because the headline may end with a command.
-            let regions = [&view.deactivate, &view.activate].into_iter().filter(|_| !view.state.is_over());
+            let regions =
+                if view.state.is_over() { Vec::new() } else { vec![&view.deactivate, &view.activate] };
             let mut sentences: Vec<String> = regions
+                .into_iter()
                 .filter_map(|it| situation.for_triggers_of(&view.workflow).agreement().disagreement(it))
                 .collect();
             let asks_to_move = !view.decisions.is_empty() && !view.moves.is_empty();

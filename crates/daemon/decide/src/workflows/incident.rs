@@ -10,7 +10,7 @@ const SILENCE_MAX_SECONDS: i64 = 120;
 impl Situation<'_> {
     pub(crate) fn add_incident(&self, plan: &mut Plan) {
         let config = &self.setup.config;
-        let source = config.regions.id(&plan.deactivate).filter(|_| !plan.only_rejoins());
+        let source = if plan.only_rejoins() { None } else { config.regions.id(&plan.deactivate) };
         let known = source
             .and_then(|id| self.for_triggers_of(&plan.workflow).agreed(id).known())
             .filter(|it| it.health.is_bad())
@@ -27,9 +27,12 @@ impl Situation<'_> {
                 .fold(seen, Ord::min)
         });
         let services = || plan.dialled().filter_map(|name| config.services.id(name));
-        let ttl = |id| match plan.stages.iter().any(|stage| stage.awaits_ttls) {
-            true => u32::try_from(config.services[id].ttl.before_move.as_secs()).ok(),
-            false => Some(self.traffic.choice(id)?.ttl),
+        let ttl = |id| {
+            if plan.stages.iter().any(|stage| stage.awaits_ttls) {
+                u32::try_from(config.services[id].ttl.before_move.as_secs()).ok()
+            } else {
+                Some(self.traffic.choice(id)?.ttl)
+            }
         };
         let longest = services().map(|id| config.services[id].ttl.max).max();
         let promotions = plan.stages.iter().filter_map(|stage| Some((stage, stage.op.database()?)));

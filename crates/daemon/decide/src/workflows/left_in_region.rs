@@ -37,7 +37,8 @@ pub(crate) struct Staying {
 impl Staying {
     /// Removes what a workflow moves, and returns it; `None` if it moves nothing of this.
     fn take(&mut self, workflow: &Workflow) -> Option<Self> {
-        let (mut services, mut clusters) = (workflow.services(), workflow.clusters());
+        let mut services = workflow.services();
+        let mut clusters = workflow.clusters();
         services.retain(|id| self.services.remove(id));
         clusters.retain(|id| self.clusters.remove(id));
         (!services.is_empty() || !clusters.is_empty()).then_some(Self { services, clusters })
@@ -66,7 +67,8 @@ impl Situation<'_> {
     ) -> Vec<WayOut> {
         // The services of a shared database must all go where it goes.
         let mut targets: BTreeMap<ClusterId, RegionId> = BTreeMap::new();
-        let (mut ways, mut stuck) = (Vec::new(), Vec::new());
+        let mut ways = Vec::new();
+        let mut stuck = Vec::new();
         // First the workflows that are meant for this way home, then those that a loss of the region would start.
         let uses = self.setup.workflows.iter().zip(&self.setup.config.workflows);
         let mut workflows: Vec<_> = uses.collect();
@@ -119,7 +121,8 @@ impl Situation<'_> {
     pub(crate) fn describe_ways_out(&self, region: &str, reason: &str, now: Now) -> String {
         let ways = self.ways_out(region, now).unwrap_or_default();
         let description = ways.into_iter().map(|WayOut { what, order, why }| {
-            let (what, order) = (what.join(" and "), order.map(|order| command(&order, reason, now.wall)));
+            let what = what.join(" and ");
+            let order = order.map(|order| command(&order, reason, now.wall));
             match order {
                 Some(order) => format!("\nstill there until you move it: {what}\n  {order}"),
                 None => format!("\nstill there, and cannot be moved now: {what}: {why}"),
@@ -174,10 +177,7 @@ impl Situation<'_> {
             && self.for_targets_of(&workflow.name).agreement().health(ends.activate).serves();
         let against = against.filter(|it| !will_be_fit || it.kind != Obstacle::Guard(OrderGuard::Unfit));
         let against: Vec<_> = against.map(|against| against.why).collect();
-        match against.is_empty() {
-            true => Ok((run_of(plan), ends.activate)),
-            false => Err(against.join("; ")),
-        }
+        if against.is_empty() { Ok((run_of(plan), ends.activate)) } else { Err(against.join("; ")) }
     }
 
     /// A run of a workflow out of a region, if nothing but a guard would refuse it now.

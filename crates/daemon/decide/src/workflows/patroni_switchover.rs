@@ -48,8 +48,12 @@ impl Situation<'_> {
         (after, now): (Timestamp, Timestamp),
     ) -> Option<Order> {
         let config = &self.setup.config;
-        let (from, to) = (config.regions.name(trigger.region), config.regions.name(self.writer_of(cluster)?));
-        let moved = self.writer_moved(cluster).filter(|_| from != to)?;
+        let from = config.regions.name(trigger.region);
+        let to = config.regions.name(self.writer_of(cluster)?);
+        let moved = self.writer_moved(cluster)?;
+        if from == to {
+            return None;
+        }
         // A later dial away from the writer is deliberate, and is respected.
         let stranded = workflow.services().into_iter().any(|service| {
             self.traffic.is_dialled_to(config, service, trigger.region)

@@ -39,7 +39,8 @@ impl Planner<'_> {
     /// would disturb the move, and show only its intermediate state.
     pub fn prospect(&self, position: usize) -> Option<Prospect> {
         let Situation { setup, engine, positions, .. } = self.situation;
-        let (workflow, use_) = (setup.workflows.get(position)?, &setup.config.workflows[position]);
+        let workflow = setup.workflows.get(position)?;
+        let use_ = &setup.config.workflows[position];
         if self.situation.postponed(workflow).is_some() {
             return None;
         }
@@ -135,8 +136,13 @@ impl Planner<'_> {
 impl Situation<'_> {
     /// The workflows that cannot start before an open execution has ended.
     pub fn busy_workflows(&self) -> BTreeSet<String> {
-        let all = self.setup.workflows.iter().filter(|_| !self.engine.is_empty());
-        all.filter(|it| self.engine.has_open(&it.name) || self.postponed(it).is_some())
+        if self.engine.is_empty() {
+            return BTreeSet::new();
+        }
+        self.setup
+            .workflows
+            .iter()
+            .filter(|it| self.engine.has_open(&it.name) || self.postponed(it).is_some())
             .map(|it| it.name.clone())
             .collect()
     }
@@ -173,10 +179,12 @@ impl Situation<'_> {
         let ops = plans.iter().flat_map(|plan| &plan.stages).filter_map(|stage| stage.op.database());
         let mut targets: BTreeSet<String> =
             ops.filter(|op| op.role == DatabaseRole::Writer).map(|op| op.region.clone()).collect();
-        for wish in self.wishes(use_).into_iter().filter(|_| !workflow.clusters().is_empty()) {
-            let ends =
-                config.regions.ids().filter_map(|fit| workflow.ends(config, wish, &|it| it == fit).ok());
-            targets.extend(ends.map(|ends| config.regions.name(ends.activate).to_string()));
+        if !workflow.clusters().is_empty() {
+            for wish in self.wishes(use_) {
+                let ends =
+                    config.regions.ids().filter_map(|fit| workflow.ends(config, wish, &|it| it == fit).ok());
+                targets.extend(ends.map(|ends| config.regions.name(ends.activate).to_string()));
+            }
         }
         targets
     }

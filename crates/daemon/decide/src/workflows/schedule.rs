@@ -35,8 +35,8 @@ impl Planner<'_> {
                 };
                 if is_in_time && scheduled.if_writer_of.is_none_or(has_writer) {
                     let what = self.situation.scheduled(&workflow.name, scheduled, now);
-                    let (owner, reason) =
-                        (SCHEDULE.to_owned(), format!("its schedule says {}", scheduled.when));
+                    let owner = SCHEDULE.to_owned();
+                    let reason = format!("its schedule says {}", scheduled.when);
                     due.push((workflow.name.clone(), Order { owner, reason, what }));
                 }
             }
@@ -50,11 +50,14 @@ impl Planner<'_> {
 impl Situation<'_> {
     fn scheduled(&self, workflow: &str, scheduled: &Scheduled, now: Timestamp) -> OrderKind {
         let name = |region| self.setup.config.regions.name(region).to_string();
-        let (workflow, deactivate) = (workflow.to_owned(), name(scheduled.from));
+        let workflow = workflow.to_owned();
+        let deactivate = name(scheduled.from);
         let activate = scheduled.to.map(name);
         match scheduled.drill {
             Some(drill) => {
-                let (percent, whole, expires) = (drill.percent, drill.whole, now + drill.lasts);
+                let percent = drill.percent;
+                let whole = drill.whole;
+                let expires = now + drill.lasts;
                 OrderKind::Drill {
                     workflow,
                     activate,
@@ -66,7 +69,8 @@ impl Situation<'_> {
                 }
             }
             None => {
-                let (parameters, even_if) = (Default::default(), EvenIf::default());
+                let parameters = Default::default();
+                let even_if = EvenIf::default();
                 OrderKind::Run { workflow, activate, deactivate, parameters, even_if }
             }
         }

@@ -12,8 +12,10 @@ impl<'a> Planner<'a> {
     pub(crate) fn finished_promotion(&self, cluster: ClusterId) -> Option<(&'a Promotion, RegionId)> {
         let Situation { setup, engine, .. } = self.situation;
         let name = setup.config.clusters.name(cluster);
-        let promotion =
-            self.oversight.last_promotion(engine, name).filter(|_| engine.promoter(name).is_none())?;
+        let promotion = self.oversight.last_promotion(engine, name)?;
+        if engine.promoter(name).is_some() {
+            return None;
+        }
         let writer = self.situation.sole_writer(cluster)?;
         (**setup.config.regions.name(writer) == promotion.region).then_some((promotion, writer))
     }
@@ -73,10 +75,8 @@ impl Situation<'_> {
                 let left = fleet.users(cluster).filter(|id| {
                     !member.services.contains(id) && self.traffic.is_dialled_to(config, *id, from)
                 });
-                let (left, cluster) = (
-                    Vec::from_iter(left.map(|id| &**config.services.name(id))),
-                    config.clusters.name(cluster),
-                );
+                let left = Vec::from_iter(left.map(|id| &**config.services.name(id)));
+                let cluster = config.clusters.name(cluster);
                 let all = command(&OrderKind::move_database(cluster, &plan.deactivate), "…", now.wall);
                 (!left.is_empty()).then(|| {
                     format!(

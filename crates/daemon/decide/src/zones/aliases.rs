@@ -159,7 +159,8 @@ impl Target {
     fn take(&mut self, families: [Resolved; 2], witness: Option<Mono>, now: Now) {
         let found = families.iter().any(|resolved| matches!(resolved, Resolved::Addresses(..)));
         let nothing = families.iter().all(|resolved| matches!(resolved, Resolved::Nothing(_)));
-        let (mut is_old, mut is_whole) = (false, true);
+        let mut is_old = false;
+        let mut is_whole = true;
         self.asked = true;
         self.why.clear();
         for ((known, valid_until), resolved) in
@@ -176,14 +177,17 @@ impl Target {
                 }
                 Resolved::Nothing(_) if found => known.clear(),
                 Resolved::Nothing(why) => self.why = why,
-                Resolved::Unknown(why) => (self.why, is_whole) = (why, false),
+                Resolved::Unknown(why) => {
+                    self.why = why;
+                    is_whole = false;
+                }
             }
             is_old |= !known.is_empty() && *valid_until <= now.mono;
         }
         let known =
             self.addresses.iter().zip(self.valid_until).filter(|(addresses, _)| !addresses.is_empty());
         let rest = known.map(|(_, until)| until.since(now.mono)).min().unwrap_or_default();
-        self.failing_since = self.failing_since.or(Some(now.mono)).filter(|_| !found);
+        self.failing_since = if found { None } else { self.failing_since.or(Some(now.mono)) };
         let wait = match self.failing_since {
             None if is_whole => (rest / 2).clamp(ASK_MIN, ASK_MAX),
             None => (rest / 2).clamp(ASK_MIN, ASK_HALF_MAX),
@@ -192,11 +196,12 @@ impl Target {
         self.ask_at = Some(now.mono + wait);
         self.ttl = u32::try_from(rest.saturating_sub(wait + LOOKUP).as_secs()).unwrap_or(u32::MAX);
         if found {
-            (self.found_at, self.nothing_since) = (Some(now.mono), None);
+            self.found_at = Some(now.mono);
+            self.nothing_since = None;
         } else if nothing {
             self.nothing_since.get_or_insert(now.mono);
         }
-        let since = self.nothing_since.filter(|_| nothing);
+        let since = if nothing { self.nothing_since } else { None };
         let is_certain = since.is_some_and(|since| now.mono.since(since) >= GONE_AFTER);
         // A resolver that finds no name at all is probably broken, so its result is not trusted.
         let is_believed = since.is_some_and(|since| witness.is_none_or(|witness| witness > since));
@@ -210,7 +215,8 @@ impl Target {
             state => state,
         };
         if state != self.state || self.since.is_none() {
-            (self.state, self.since) = (state, Some(now.wall));
+            self.state = state;
+            self.since = Some(now.wall);
         }
     }
 }
@@ -335,7 +341,7 @@ impl Aliases {
         let Follower { plain, filled, .. } = follower;
         for (region, (target, _)) in &plain.aliases {
             let Some(target) = self.targets.get(target) else { continue };
-            let given = plain.answers.get(region).filter(|_| target.is_known());
+            let given = if target.is_known() { plain.answers.get(region) } else { None };
             let mut records = given.cloned().unwrap_or_default();
             target.addresses.iter().flatten().for_each(|address| records.add_address(*address));
             filled.answers.insert(*region, records);
@@ -367,10 +373,14 @@ impl Aliases {
         // Without another name to compare with, the resolver is trusted.
         let witness = others().map(|(_, known)| known.found_at.unwrap_or_default()).max();
         let known = self.targets.get_mut(&name)?;
-        let (state, addresses, ttl, asked) = (known.state, known.addresses.clone(), known.ttl, known.asked);
+        let state = known.state;
+        let addresses = known.addresses.clone();
+        let ttl = known.ttl;
+        let asked = known.asked;
         known.take(families, witness, now);
-        let (changed, new_ttl, nothing_since) =
-            (known.addresses != addresses, known.ttl, known.nothing_since);
+        let changed = known.addresses != addresses;
+        let new_ttl = known.ttl;
+        let nothing_since = known.nothing_since;
         let change = Changed {
             state: known.state,
             addresses: known.addresses.concat(),
@@ -449,7 +459,8 @@ impl Aliases {
         if id.position() < self.services {
             let audience = &setup.audiences[id.position()];
             let Some(Follower { filled, .. }) = follower else {
-                let (service, choice) = (&setup.config.services[id], Cow::Borrowed(chosen()));
+                let service = &setup.config.services[id];
+                let choice = Cow::Borrowed(chosen());
                 return Given { service, audience, choice };
             };
             let choice = Choice { ttl: self.ttl(filled, chosen()), ..chosen().clone() };
@@ -477,9 +488,10 @@ impl Aliases {
     /// For how many seconds secondary servers keep what a service gives them. It stays the same while TTLs change,
     /// because each change would make a new version of the zone.
     pub(crate) fn secondary_ttl(&self, id: ServiceId, service: &Service) -> u32 {
-        match id.position() < self.services {
-            true => service.ttl.min.as_secs() as u32,
-            false => (service.ttl.max.as_secs() as u32).min(SECONDARY_TTL_MAX),
+        if id.position() < self.services {
+            service.ttl.min.as_secs() as u32
+        } else {
+            (service.ttl.max.as_secs() as u32).min(SECONDARY_TTL_MAX)
         }
     }
 
@@ -494,9 +506,10 @@ impl Aliases {
         let mut answers: BTreeMap<&Name, Vec<String>> = BTreeMap::new();
         for (id, follower) in self.followers.iter().filter(|(id, _)| only.is_none_or(|only| only == **id)) {
             for (region, (target, _)) in &follower.plain.aliases {
-                let description = match id.position() < self.services {
-                    true => format!("{} in {}", config.services.name(*id), config.regions.name(*region)),
-                    false => follower.plain.names[0].0.to_string(),
+                let description = if id.position() < self.services {
+                    format!("{} in {}", config.services.name(*id), config.regions.name(*region))
+                } else {
+                    follower.plain.names[0].0.to_string()
                 };
                 answers.entry(target).or_default().push(description);
             }

@@ -129,7 +129,8 @@ impl Publisher {
     pub(crate) fn reconfigured(&mut self, setup: &Setup, image: Arc<Image>, storeless: bool) -> Vec<Event> {
         self.zones.take_over(setup, &image, &self.image, storeless);
 
-        (self.image, self.signed) = (image, None);
+        self.image = image;
+        self.signed = None;
         self.answers.clear();
         self.conflicts()
     }
@@ -154,7 +155,8 @@ impl Publisher {
             let is_news = image.conflicts_digest(zone) != self.image.conflicts_digest(zone);
             events.extend(is_news.then(|| conflict_event(&image, zone)).flatten());
         }
-        (self.image, self.signed) = (image, signed);
+        self.image = image;
+        self.signed = signed;
         events
     }
 
@@ -176,15 +178,15 @@ impl Publisher {
 
     /// The keys of the signatures in the table.
     pub fn keys_in_force(&self) -> Vec<Arc<ZoneKeys>> {
-        let signed = self.signed.as_ref().filter(|_| !self.signatures_changed);
+        let signed = if self.signatures_changed { None } else { self.signed.as_ref() };
         signed.into_iter().flat_map(|signed| signed.keys()).cloned().collect()
     }
 
     /// The signed zones that still wait for their keys.
     pub(crate) fn keyless<'a>(&self, setup: &'a Setup) -> impl Iterator<Item = &'a Name> {
-        let signed = self.signed.iter().filter(|_| !setup.awaits_keys.is_empty());
+        let signed = if setup.awaits_keys.is_empty() { None } else { self.signed.as_ref() };
         let signed: BTreeSet<&Name> =
-            signed.flat_map(|signed| signed.keys()).map(|keys| keys.zone()).collect();
+            signed.into_iter().flat_map(|signed| signed.keys()).map(|keys| keys.zone()).collect();
         setup.awaits_keys.iter().filter(move |zone| !signed.contains(zone))
     }
 
@@ -230,9 +232,10 @@ impl Publisher {
                 service.switched_by == SwitchedBy::Health
                     && traffic.place_of(id, region).is_some_and(Eligibility::fit)
             };
-            let choice = match self.signed.is_some() && !service.pools.is_empty() {
-                true => self.pools.choice(id, service, &choice, may_stay),
-                false => &*choice,
+            let choice = if self.signed.is_some() && !service.pools.is_empty() {
+                self.pools.choice(id, service, &choice, may_stay)
+            } else {
+                &*choice
             };
             self.compiler.answers(service, audience, choice)
         };
@@ -293,7 +296,9 @@ impl Publisher {
         if is_new {
             self.pools.restart(&mut self.unions, self.signed.as_deref(), services);
             services.iter().filter(|(_, it)| !it.pools.is_empty()).for_each(|(id, _)| changed.insert(id));
-        } else if let Some(signed) = self.signed.as_ref().filter(|_| decided.moved.picks.is_empty()) {
+        } else if decided.moved.picks.is_empty()
+            && let Some(signed) = self.signed.as_ref()
+        {
             let wanted = |id| {
                 let Given { service, choice, .. } = decided.given(id);
                 (service, choice.addresses.clone())
@@ -319,13 +324,16 @@ impl Publisher {
             return;
         };
         let image = &self.image;
-        let (answers, unions) = (&self.answers, &mut self.unions);
+        let answers = &self.answers;
+        let unions = &mut self.unions;
         let mut united = |id: ServiceId| {
             let Given { service, audience, .. } = decided.given(id);
             // Regions that are not served now are signed too, so that a flip needs no signing.
-            for region in service.regions.iter().filter(|_| !service.aliases.is_empty()) {
-                let alone = Answers::compile(service, audience, &Choice::of(Pick::certain(*region), 0));
-                unions.compile(image, signed, service, &alone);
+            if !service.aliases.is_empty() {
+                for region in service.regions.iter() {
+                    let alone = Answers::compile(service, audience, &Choice::of(Pick::certain(*region), 0));
+                    unions.compile(image, signed, service, &alone);
+                }
             }
             unions.compile(image, signed, service, &answers[id.position()])
         };
@@ -375,7 +383,8 @@ mod tests {
     fn table_numbers_never_go_back() {
         let mut rng = fastrand::Rng::with_seed(3);
         for _ in 0..200 {
-            let (mut kept, mut published) = (Ceiling::default(), 0);
+            let mut kept = Ceiling::default();
+            let mut published = 0;
             for epoch in 1..20 {
                 let base = kept.seen_by(epoch);
                 assert!(base >= published, "epoch {epoch}: {base} after {published}");

@@ -214,8 +214,10 @@ impl ZoneKeeper {
         by_update: bool,
     ) -> VersionedZone {
         let Loaded { setup, image, number, storeless } = loaded;
-        let (config, zone) = (&setup.config, &setup.config.zones[usize::from(number)]);
-        let (updates, is_vacant) = (image.updates_of(number), image.is_vacant(zone.name.as_wire()));
+        let config = &setup.config;
+        let zone = &setup.config.zones[usize::from(number)];
+        let updates = image.updates_of(number);
+        let is_vacant = image.is_vacant(zone.name.as_wire());
         let counter = counter(config, zone, updates);
         // A vacant zone has no version to continue from; the server that served it last knows its count.
         let count = match counter {
@@ -223,7 +225,8 @@ impl ZoneKeeper {
             Count::Here if storeless => Count::Elsewhere,
             counter => counter,
         };
-        let (file_soa, image_soa) = (setup.image.soa(number), image.soa(number));
+        let file_soa = setup.image.soa(number);
+        let image_soa = image.soa(number);
         let image_serial = serial_of(&image_soa).unwrap_or_default();
         let serials = serial_of(&file_soa).into_iter().chain(updates.map(|updates| updates.serial));
         let soa = soa_with_serial(&image_soa, serials.reduce(Serial::newest).unwrap_or_default());
@@ -251,7 +254,8 @@ impl ZoneKeeper {
             }
             published.ceiling =
                 updates.map_or(published.ceiling, |updates| published.ceiling.newest(updates.serial));
-            let (state, together) = (Arc::new(state), Together::default());
+            let state = Arc::new(state);
+            let together = Together::default();
             VersionedZone {
                 state,
                 count,
@@ -287,10 +291,12 @@ impl ZoneKeeper {
             },
             None => Pending { change, soa, digest, basis, by_update, new: is_new },
         });
-        (versioned.count, versioned.image_serial) = (count, image_serial);
-        versioned.barred = match is_vacant {
-            true => Some("it cannot be loaded".to_owned()),
-            false => withheld(config, zone, counter, storeless),
+        versioned.count = count;
+        versioned.image_serial = image_serial;
+        versioned.barred = if is_vacant {
+            Some("it cannot be loaded".to_owned())
+        } else {
+            withheld(config, zone, counter, storeless)
         };
         let state = Arc::make_mut(&mut versioned.state);
         state.rules = Arc::clone(&zone.transfer);
@@ -332,7 +338,8 @@ impl ZoneKeeper {
         for number in due {
             let Some(versioned) = self.zones_by_number.get_mut(usize::from(number)) else { continue };
             let key = key(&versioned.state.name);
-            let (shared, before) = (self.shared.get(&key).copied(), versioned.published);
+            let shared = self.shared.get(&key).copied();
+            let before = versioned.published;
             let (has_changed, event) =
                 versioned.settle(image, given, shared, shared_has_changed.contains(&key), now);
             events.extend(event);
@@ -355,9 +362,10 @@ impl ZoneKeeper {
                 self.moved = true;
             }
             self.due.extend(versioned.follows_services().then_some(number));
-            match versioned.count == Count::Together && !versioned.together.is_agreed {
-                true => self.disagreeing.insert(number),
-                false => self.disagreeing.remove(&number),
+            if versioned.count == Count::Together && !versioned.together.is_agreed {
+                self.disagreeing.insert(number)
+            } else {
+                self.disagreeing.remove(&number)
             };
         }
         if std::mem::take(&mut self.moved) {
@@ -397,7 +405,8 @@ impl ZoneKeeper {
                 .iter()
                 .find(|versioned| versioned.state.name == zone.name && versioned.has_version())?;
             let soa = setup.image.soa(setup.image.zone(zone.name.as_wire())?);
-            let (serial, published) = (serial_of(&soa)?, versioned.state.serial);
+            let serial = serial_of(&soa)?;
+            let published = versioned.state.serial;
             let continues = versioned.count == Count::Elsewhere && versioned.policy == zone.serial;
             let same = soa == versioned.state.soa && *change == ZoneDifference::None;
             (continues && !same && !serial.is_newer_than(published))

@@ -100,7 +100,7 @@ fn capture_service(daemon: &Daemon, id: ServiceId, now: Now) -> CapturedService 
         Some(Place {
             region: config.regions.name(*region).to_string(),
             health: state.health(),
-            last_known: state.known_health().filter(|_| state.health() == Health::Unknown),
+            last_known: if state.health() == Health::Unknown { state.known_health() } else { None },
             failing_checks: failing.map(|check| config.checks.name(*check).to_string()).collect(),
         })
     });

@@ -18,7 +18,8 @@ pub fn region_commands(region: &RegionView, now: Timestamp) -> Vec<String> {
 
 /// The order that drains a region, unless it is drained.
 pub(super) fn drain(region: &RegionView, now: Timestamp) -> Option<OrderKind> {
-    let (kind, expires) = (OverrideKind::Drain, now + DRAIN_FOR);
+    let kind = OverrideKind::Drain;
+    let expires = now + DRAIN_FOR;
     let drain = OrderKind::Override {
         region: region.name.clone(),
         kind,

@@ -105,7 +105,8 @@ fn rank(entry: &impl Entry) -> (bool, Option<Severity>) {
 
 /// The routing of each service, and the row of each region, both in the order of the configuration.
 fn route(capture: &mut Capture) -> (Vec<Routing>, Vec<RegionRow>) {
-    let (config, regions) = (&capture.config, Regions::new(&capture.status.regions));
+    let config = &capture.config;
+    let regions = Regions::new(&capture.status.regions);
     let mut rows: Vec<_> = capture.status.regions.iter().map(RegionRow::of).collect();
     let routings = capture.services.iter_mut().map(|(id, service)| {
         let choice = service.choice.as_ref();

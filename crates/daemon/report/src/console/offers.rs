@@ -114,20 +114,24 @@ fn reaches_engine(daemon: &Daemon) -> bool {
 pub(super) fn decision_offers(daemon: &Daemon, view: &ExecutionView) -> Vec<Offer> {
     let reach = daemon.situation().reach_of_view(view);
     let mut offers = Vec::new();
-    for decision in view.decisions.iter().filter(|_| !view.state.is_over() && reaches_engine(daemon)) {
-        let stage = decision.stage.as_deref();
-        for &verb in &decision.choices {
-            // The ID of a question selects its stage.
-            let question = decision.question.clone().filter(|_| verb.answers_a_question());
-            let of = view.subject(stage.filter(|_| question.is_none() && verb != OrderVerb::Cancel));
-            let what = OrderKind::Steer { of, verb, question, even_if: EvenIf::default() };
-            offers.push(Offer {
-                asks: Some(describe_decision(view, decision)),
-                approvers: stage
-                    .filter(|_| verb == OrderVerb::Approve)
-                    .and_then(|stage| daemon.engine().joint_approvers(&view.id, stage)),
-                ..Offer::new(what, reach.clone()).on(Occasion::Decision(view.subject(stage)))
-            });
+    if !view.state.is_over() && reaches_engine(daemon) {
+        for decision in view.decisions.iter() {
+            let stage = decision.stage.as_deref();
+            for &verb in &decision.choices {
+                // The ID of a question selects its stage.
+                let question = if verb.answers_a_question() { decision.question.clone() } else { None };
+                let ordered_stage =
+                    if question.is_none() && verb != OrderVerb::Cancel { stage } else { None };
+                let of = view.subject(ordered_stage);
+                let what = OrderKind::Steer { of, verb, question, even_if: EvenIf::default() };
+                let approved_stage = if verb == OrderVerb::Approve { stage } else { None };
+                offers.push(Offer {
+                    asks: Some(describe_decision(view, decision)),
+                    approvers: approved_stage
+                        .and_then(|stage| daemon.engine().joint_approvers(&view.id, stage)),
+                    ..Offer::new(what, reach.clone()).on(Occasion::Decision(view.subject(stage)))
+                });
+            }
         }
     }
     offers
@@ -158,12 +162,13 @@ pub fn execution_offers(daemon: &Daemon, view: &ExecutionView) -> Vec<Offer> {
 
 /// The order that switches automation off, or on again.
 pub fn automation_offer(daemon: &Daemon, now: Now) -> Option<Offer> {
-    match daemon.situation().is_switched_off() {
-        true => offer(daemon, OrderKind::AutomationOn, now).filter(|_| reaches_engine(daemon)),
-        false => Some(Offer {
+    if daemon.situation().is_switched_off() {
+        if reaches_engine(daemon) { offer(daemon, OrderKind::AutomationOn, now) } else { None }
+    } else {
+        Some(Offer {
             may_expire: true,
             ..offer(daemon, OrderKind::AutomationOff { expires: now.wall + DRAIN_FOR }, now)?
-        }),
+        })
     }
 }
 

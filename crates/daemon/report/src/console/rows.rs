@@ -30,7 +30,7 @@ pub struct RegionRow {
 
 impl RegionRow {
     pub(super) fn of(view: &RegionView) -> Self {
-        let duty_why = view.duty_why.as_ref().filter(|_| view.health == Health::Healthy);
+        let duty_why = if view.health == Health::Healthy { view.duty_why.as_ref() } else { None };
         Self {
             name: view.name.clone(),
             severity: view.severity(),
@@ -139,12 +139,11 @@ impl ExecutionRow {
             ended: view.ended,
             stages: view.stages.len(),
             stages_done: done.count(),
-            moves: view
-                .moves
-                .iter()
-                .filter(|_| !view.state.is_over())
-                .map(|each| each.what.clone())
-                .collect(),
+            moves: if view.state.is_over() {
+                Vec::new()
+            } else {
+                view.moves.iter().map(|each| each.what.clone()).collect()
+            },
         }
     }
 }
@@ -171,7 +170,9 @@ pub struct SiteRow {
 
 impl SiteRow {
     pub(super) fn of(view: &SiteView) -> Self {
-        let (name, severity, state) = (view.name.clone(), view.severity(), describe_site(view));
+        let name = view.name.clone();
+        let severity = view.severity();
+        let state = describe_site(view);
         Self { name, severity, state, here: view.here, leads: view.leads }
     }
 }

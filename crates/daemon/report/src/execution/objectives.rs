@@ -38,7 +38,8 @@ pub(crate) fn judge(report: &Report) -> Vec<ObjectiveVerdict> {
 }
 
 fn recovery_time(report: &Report) -> Option<ObjectiveVerdict> {
-    let (execution, incident) = (&report.execution, report.execution.incident.as_ref()?);
+    let execution = &report.execution;
+    let incident = report.execution.incident.as_ref()?;
     let done: Option<Vec<_>> = execution.moves.iter().map(|it| it.done).collect();
     let (Some(moved), Some(done)) = (report.moved, done) else {
         let is_missed = incident.rto.is_some() && execution.state == State::Failed;

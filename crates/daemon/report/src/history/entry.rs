@@ -194,7 +194,8 @@ pub(super) const EVENT_KINDS: [&str; 18] = [
 
 impl Entry {
     pub(super) fn new(at: Timestamp, topic: Topic, what: String) -> Self {
-        let (regions, services) = (Vec::new(), Vec::new());
+        let regions = Vec::new();
+        let services = Vec::new();
         Self {
             at,
             kind: topic.kind(),

@@ -93,10 +93,10 @@ impl Entries {
                 );
             }
             Remark::Evacuation { what, owner, reason } => {
-                self.ready.push(Entry::new(at, Topic::Evacuation, what).by(Some(owner), reason))
+                self.ready.push(Entry::new(at, Topic::Evacuation, what).by(Some(owner), reason));
             }
             Remark::Waiver { what, owner, reason } => {
-                self.ready.push(Entry::new(at, Topic::Waiver, what).by(Some(owner), reason))
+                self.ready.push(Entry::new(at, Topic::Waiver, what).by(Some(owner), reason));
             }
             Remark::ReloadConfirmed { owner, reason } => {
                 self.ready
@@ -124,7 +124,7 @@ impl Entries {
             }
             // Release 0.1 stores the time of the end only as that of the record.
             Record::Settled(view) => {
-                self.add_view(&ExecutionView { ended: view.ended.or(Some(at)), ..*view })
+                self.add_view(&ExecutionView { ended: view.ended.or(Some(at)), ..*view });
             }
             Record::Order(order) => self.add_order(at, order),
             _ => {}
@@ -158,7 +158,8 @@ impl Entries {
         if self.executions.contains_key(id) {
             return;
         }
-        let (regions, services) = (vec![from.clone(), to.clone()], services.into_iter().collect());
+        let regions = vec![from.clone(), to.clone()];
+        let services = services.into_iter().collect();
         self.executions.insert(id.clone(), Execution { regions, services, has_ended: false });
         let entry = Entry::new(at, Topic::ExecutionStart, format!("{id} starts, from {from} to {to}"));
         let entry = match cause {
@@ -181,7 +182,8 @@ impl Entries {
 
     fn add(&mut self, id: &ExecutionId, mut entry: Entry) {
         if let Some(Execution { regions, services, .. }) = self.executions.get(id) {
-            (entry.regions, entry.services) = (regions.clone(), services.clone());
+            entry.regions = regions.clone();
+            entry.services = services.clone();
         }
         self.ready.push(Entry { execution: Some(id.0.clone()), ..entry });
     }

@@ -41,7 +41,8 @@ pub enum GapKind {
 impl fmt::Display for Gap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let show = |at: Option<Timestamp>| at.map_or_else(|| "now".to_owned(), precise);
-        let (from, until) = (show(self.from), show(self.until));
+        let from = show(self.from);
+        let until = show(self.until);
         let why = match self.kind {
             GapKind::TooOld if self.until.is_none() => {
                 return f.write_str("the journal has no answers: they are recorded only while DNS is served");
@@ -88,7 +89,8 @@ pub fn locate(heads: &[FrameHead], at: Timestamp, epoch: u64, is_current: bool) 
         let gap = Gap { kind: GapKind::TooOld, from: None, until: recorded_from };
         return Located { recorded_from, frames: None, gap: Some(gap), is_repeated: false };
     };
-    let (last, next) = (heads[nth], heads.get(nth + 1));
+    let last = heads[nth];
+    let next = heads.get(nth + 1);
     let next_epoch = next.map_or(epoch, |next| next.epoch);
     let continues = next.map_or(is_current, |next| next.kind != FrameKind::Start);
     let kind = match (last.kind, next_epoch.saturating_sub(last.epoch)) {

@@ -27,8 +27,10 @@ pub struct Question {
 /// # Errors
 /// Why a frame cannot be read.
 pub fn replay(frames: &[Frame], question: &Question, setup: &Setup) -> Result<Option<PastAnswer>, String> {
-    let (mut site, mut definitions) = (Site::default(), BTreeMap::new());
-    let (mut decisions, mut ttls) = (Vec::new(), Vec::new());
+    let mut site = Site::default();
+    let mut definitions = BTreeMap::new();
+    let mut decisions = Vec::new();
+    let mut ttls = Vec::new();
     for frame in frames.iter().filter(|frame| !frame.body.is_empty()) {
         let body: Body = serde_json::from_str(&frame.body)
             .map_err(|why| format!("the answers of {} cannot be read: {why}", frame.at))?;
@@ -103,7 +105,8 @@ fn class_of(client: &Prefix, definition: &Definition, decision: &Decision, setup
     if decision.classes.is_empty() {
         return Some(UNKNOWN);
     }
-    let (map, mut maps) = (definition.map?, Maps::default());
+    let map = definition.map?;
+    let mut maps = Maps::default();
     let same = setup.config.services.ids().find(|id| maps.of(setup, *id) == Some(map))?;
     Some(setup.audiences[same.position()].class_of(client).number)
 }

@@ -85,15 +85,17 @@ impl Strip {
                 None if is_current => now,
                 _ => continue,
             };
-            for (lane, state) in replay.states(of).into_iter().filter(|_| until >= from) {
-                strip.extend(
-                    lane,
-                    Period {
-                        from: frame.at.max(from).as_millisecond(),
-                        until: until.as_millisecond(),
-                        state,
-                    },
-                );
+            if until >= from {
+                for (lane, state) in replay.states(of) {
+                    strip.extend(
+                        lane,
+                        Period {
+                            from: frame.at.max(from).as_millisecond(),
+                            until: until.as_millisecond(),
+                            state,
+                        },
+                    );
+                }
             }
         }
         Ok(strip)
@@ -105,7 +107,7 @@ impl Strip {
         };
         match lane.periods.back_mut() {
             Some(last) if last.state == period.state && last.until == period.from => {
-                last.until = period.until
+                last.until = period.until;
             }
             _ => lane.periods.push_back(period),
         }
@@ -195,12 +197,13 @@ impl Replay {
             })
             .collect();
         let used: Vec<_> = answered(decision).iter().filter_map(|position| lanes.get(position)).collect();
-        let answers = match used.is_empty() {
-            true => State { caption: "no answer".to_owned(), severity: Some(Severity::Critical) },
-            false => State {
+        let answers = if used.is_empty() {
+            State { caption: "no answer".to_owned(), severity: Some(Severity::Critical) }
+        } else {
+            State {
                 caption: Vec::from_iter(used.iter().map(|(name, _)| *name)).join(" + "),
                 severity: used.iter().filter_map(|(_, state)| state.severity).min(),
-            },
+            }
         };
         Some(std::iter::once((ANSWERS, answers)).chain(lanes.into_values()).collect())
     }
@@ -213,9 +216,11 @@ fn answered(decision: &Decision) -> BTreeSet<usize> {
 
 /// `own`: what a service's own checks found, if they did not pass.
 fn health(region: &Region, own: Option<Health>) -> State {
-    let measured =
-        region.condition.as_ref().filter(|_| !region.unmeasured).map_or(Health::Unknown, |it| it.health);
-    let health = own.filter(|_| !measured.is_bad()).unwrap_or(measured);
+    let measured = match &region.condition {
+        Some(condition) if !region.unmeasured => condition.health,
+        _ => Health::Unknown,
+    };
+    let health = if measured.is_bad() { measured } else { own.unwrap_or(measured) };
     let order =
         region.order.as_ref().map(|it| it.kind.as_str()).or(region.quarantined.then_some("quarantine"));
     let caption =

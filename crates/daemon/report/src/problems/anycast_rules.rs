@@ -18,7 +18,8 @@ pub(super) fn anycast(status: &Status) -> Vec<Problem> {
         Some(problem.affecting_clients(own.cause == AdviceCause::SocketFails))
     });
     let drains = status.site_drains.iter().map(|drain| {
-        let (site, summary) = (drain.site.clone(), format!("site {} is drained", drain.site));
+        let site = drain.site.clone();
+        let summary = format!("site {} is drained", drain.site);
         let commands = vec![suggested(&OrderKind::ReleaseSite { site: site.clone() }, status.at)];
         let problem = Problem::new(ProblemKind::Anycast, Severity::Warning, Subject::Site(site), summary);
         Problem { commands, ..problem.because(drain.to_string()) }

@@ -66,11 +66,10 @@ impl Entry for CheckView {
 
 impl Entry for PoolView {
     fn severity(&self) -> Option<Severity> {
-        match self.below_minimum {
-            true => Some(Severity::Critical),
-            false => {
-                self.addresses.iter().any(|it| it.state != AddressState::Healthy).then_some(Severity::Warning)
-            }
+        if self.below_minimum {
+            Some(Severity::Critical)
+        } else {
+            self.addresses.iter().any(|it| it.state != AddressState::Healthy).then_some(Severity::Warning)
         }
     }
 }
@@ -133,9 +132,10 @@ impl Entry for SiteView {
 
 impl Entry for ServedZone {
     fn severity(&self) -> Option<Severity> {
-        match self.refused.is_some() || !self.update_problems.is_empty() {
-            true => Some(Severity::Critical),
-            false => (self.transfers && self.withheld.is_some()).then_some(Severity::Warning),
+        if self.refused.is_some() || !self.update_problems.is_empty() {
+            Some(Severity::Critical)
+        } else {
+            (self.transfers && self.withheld.is_some()).then_some(Severity::Warning)
         }
     }
 }

@@ -235,9 +235,10 @@ impl Problem {
 
 impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.detail.is_empty() {
-            true => f.write_str(&self.summary),
-            false => write!(f, "{}: {}", self.summary, self.detail),
+        if self.detail.is_empty() {
+            f.write_str(&self.summary)
+        } else {
+            write!(f, "{}: {}", self.summary, self.detail)
         }
     }
 }

@@ -12,12 +12,13 @@ use super::problem::{Problem, ProblemKind as Kind, Subject};
 pub(super) fn workflow(ready: &Readiness) -> Option<Problem> {
     let name = &ready.workflow;
     // The cause of a failed rehearsal, such as a lost region, usually is a more urgent problem of its own.
-    let (severity, why) = match ready.is_ready() {
-        false => (
+    let (severity, why) = if ready.is_ready() {
+        (Warning, ready.rehearsals.iter().find(|it| it.is_broken())?.to_string())
+    } else {
+        (
             Critical,
             format!("{}; `pointsman workflow ready {name}` shows how to fix it", ready.describe_obstacles()),
-        ),
-        true => (Warning, ready.rehearsals.iter().find(|it| it.is_broken())?.to_string()),
+        )
     };
     Some(
         Problem::new(

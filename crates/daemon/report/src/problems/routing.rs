@@ -137,10 +137,10 @@ impl Routing {
         let elsewhere = service.elsewhere.iter().map(|other| other.answers.as_slice());
         let answers = std::iter::once(service.answers.as_slice()).chain(elsewhere);
         // Before the first conclusion, a view has no reasons.
-        let answers = answers.filter(|_| !service.regions.is_empty());
+        let answers = if service.regions.is_empty() { Vec::new() } else { answers.collect() };
         Self::new(
             service.name.clone(),
-            answers,
+            answers.into_iter(),
             service.places.iter().map(Place::of).collect(),
             &service.parts,
             regions,
@@ -164,7 +164,7 @@ impl Routing {
                 if targets.iter().any(|target| target.region == *region) {
                     continue;
                 }
-                let share = share.filter(|_| position == 0 && answer.len() > 1 && whole > 0);
+                let share = if position == 0 && answer.len() > 1 && whole > 0 { *share } else { None };
                 targets.push(Target {
                     region: region.clone(),
                     percent: share.map(|share| ((u64::from(share) * 100 + whole / 2) / whole).max(1)),
@@ -179,9 +179,10 @@ impl Routing {
         }
         let own = places.iter().any(|place| place.health != Health::Healthy).then_some(Condition::OwnChecks);
         let conditions = targets.iter().map(|target| target.condition).chain(own);
-        let condition = match has_empty_answer {
-            true => Condition::NoAnswer,
-            false => conditions.min().unwrap_or(Condition::Unknown),
+        let condition = if has_empty_answer {
+            Condition::NoAnswer
+        } else {
+            conditions.min().unwrap_or(Condition::Unknown)
         };
         let failing_checks = places.into_iter().flat_map(|place| place.failing_checks).collect();
         Self { name, condition, targets, failing_checks }
@@ -243,7 +244,8 @@ mod tests {
             last_known: None,
             failing_checks: Vec::new(),
         };
-        let (answers, places) = (answers.iter().map(Vec::as_slice), own.iter().map(place).collect());
+        let answers = answers.iter().map(Vec::as_slice);
+        let places = own.iter().map(place).collect();
         Routing::new("www".to_owned(), answers, places, &[], &Regions::new(&regions)).condition
     }
 

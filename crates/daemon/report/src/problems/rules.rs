@@ -67,7 +67,8 @@ fn ago(then: Timestamp, now: Timestamp) -> String {
 }
 
 fn health(region: &RegionView, now: Timestamp) -> Option<Problem> {
-    let (name, severity) = (&region.name, health_severity(region.health)?);
+    let name = &region.name;
+    let severity = health_severity(region.health)?;
     let summary = match (region.health, region.since) {
         // While the health is unknown, `since` belongs to the last known health.
         (health @ Health::Unknown, _) | (health, None) => format!("the health of {name} is {health}"),
@@ -111,12 +112,10 @@ fn this_site(status: &Status) -> Vec<Problem> {
         found.push(problem(Warning, "this site does not serve DNS yet").affecting_clients(true));
     }
     for ListenerFault { listener, is_down, why } in &status.listener_faults {
-        let fault = match is_down {
-            true => problem(Critical, &format!("`{listener}` serves no clients")),
-            false => problem(
-                Warning,
-                &format!("`{listener}` keeps its earlier certificate until the next restart"),
-            ),
+        let fault = if *is_down {
+            problem(Critical, &format!("`{listener}` serves no clients"))
+        } else {
+            problem(Warning, &format!("`{listener}` keeps its earlier certificate until the next restart"))
         };
         found.push(fault.because(why).affecting_clients(*is_down));
     }
@@ -125,10 +124,12 @@ fn this_site(status: &Status) -> Vec<Problem> {
         found.push(blind.because(format!("{why}; answers are held, and no workflow starts")));
     }
     if let Some(reload) = &status.unconfirmed_reload {
-        let (owner, left) = (&reload.owner, ago(status.at, reload.until));
-        let summary = match status.at < reload.until {
-            true => format!("the reload by {owner} is rolled back in {left} unless it is confirmed"),
-            false => format!("the reload by {owner} was not confirmed in time, and is still served"),
+        let owner = &reload.owner;
+        let left = ago(status.at, reload.until);
+        let summary = if status.at < reload.until {
+            format!("the reload by {owner} is rolled back in {left} unless it is confirmed")
+        } else {
+            format!("the reload by {owner} was not confirmed in time, and is still served")
         };
         let commands = ["--confirm", "--roll-back"].map(|flag| format!("pointsman reload {flag}"));
         found.push(problem(Warning, &summary).waiting_for(commands));
@@ -143,7 +144,9 @@ fn is_nearly_full(usage: StoreUsage) -> bool {
 fn store(status: &Status) -> Vec<Problem> {
     let problem = |severity, summary: &str| Problem::new(Kind::Store, severity, Subject::Daemon, summary);
     let mut found = Vec::new();
-    if let Some(gap) = status.shared_state.as_ref().and_then(Knowledge::gap).filter(|_| status.serving) {
+    if status.serving
+        && let Some(gap) = status.shared_state.as_ref().and_then(Knowledge::gap)
+    {
         let lacking =
             problem(Critical, "this site has no shared state, and answers some names with SERVFAIL");
         let advice = match gap {
@@ -194,8 +197,8 @@ fn databases(status: &Status) -> Vec<Problem> {
             AlertKind::IdleSlots => "has unused replication slots",
             AlertKind::Other => "has an alert",
         };
-        let (about, summary) =
-            (Subject::Cluster(alert.cluster.clone()), format!("`{}` {what}", alert.cluster));
+        let about = Subject::Cluster(alert.cluster.clone());
+        let summary = format!("`{}` {what}", alert.cluster);
         let is_risk = matches!(
             alert.kind,
             AlertKind::UnreachableWriter
@@ -333,26 +336,29 @@ fn cluster(group: &GroupView) -> Option<Problem> {
         Some(Standing::Unknown) => "cannot be measured".to_owned(),
         Some(standing) => format!("is {}", standing.as_str().replace('_', "-")),
     };
-    let (about, summary) =
-        (Subject::Cluster(cluster_of(group).to_owned()), format!("`{}` {state}", group.name));
+    let about = Subject::Cluster(cluster_of(group).to_owned());
+    let summary = format!("`{}` {state}", group.name);
     Some(Problem::new(Kind::Cluster, group.severity()?, about, summary).because(&group.reason))
 }
 
 /// Alias targets, zone transfers and DNSSEC.
 fn names(status: &Status) -> Vec<Problem> {
     let aliases = status.aliases.iter().filter_map(|alias| {
-        let (severity, about) = (alias.severity()?, Subject::Alias(alias.target.clone()));
+        let severity = alias.severity()?;
+        let about = Subject::Alias(alias.target.clone());
         let summary = format!("the alias target {} is {}", alias.target, alias.state.as_str());
         let problem = Problem::new(Kind::Alias, severity, about, summary).because(&alias.why);
         Some(problem.affecting_clients(severity == Critical))
     });
     let withheld = status.zones.iter().filter(|zone| zone.transfers).filter_map(|zone| {
-        let (why, about) = (zone.withheld.as_ref()?, Subject::Zone(zone.name.clone()));
+        let why = zone.withheld.as_ref()?;
+        let about = Subject::Zone(zone.name.clone());
         let summary = format!("transfers of {} are withheld", zone.name);
         Some(Problem::new(Kind::TransfersWithheld, Warning, about, summary).because(why))
     });
     let signed = status.signed_zones.iter().filter_map(|zone| {
-        let (severity, name) = (zone.severity()?, zone.zone.to_string());
+        let severity = zone.severity()?;
+        let name = zone.zone.to_string();
         let summary = format!("{name} has a DNSSEC problem");
         let why = match (&zone.trouble, &zone.parent) {
             (Some(why), _) | (None, ParentView::Differs { why, .. }) => why.as_str(),
@@ -375,7 +381,8 @@ fn names(status: &Status) -> Vec<Problem> {
 /// What an operator must decide about an execution.
 pub fn decisions<'a>(view: &'a ExecutionView, status: &Status) -> impl Iterator<Item = Problem> + use<'a> {
     let blocks_recovery = !view.decisions.is_empty() && is_recovery(view, status);
-    view.decisions.iter().filter(|_| !view.state.is_over()).map(move |decision| {
+    let decisions: &[_] = if view.state.is_over() { &[] } else { &view.decisions };
+    decisions.iter().map(move |decision| {
         let (severity, impact) =
             if blocks_recovery { (Critical, ", and blocks a recovery") } else { (Warning, "") };
         let summary = format!("{} waits for an operator{impact}", view.id);
@@ -412,13 +419,15 @@ pub(crate) fn describe_decision(view: &ExecutionView, decision: &Decision) -> St
 
 /// Other obligations are the reason why their region is quarantined, and are shown there.
 fn obligation(owed: &ObligationView, status: &Status) -> Option<Problem> {
-    let (id, region, what) = (owed.id, owed.place(), &owed.what);
-    let summary = match status.regions.iter().any(|view| view.name == region) {
-        false => format!("{region} is no longer configured, but obligation {id} is open ({what})"),
-        true if owed.waits_for_operator => {
-            format!("obligation {id} in {region} waits for an operator ({what})")
-        }
-        true => return None,
+    let id = owed.id;
+    let region = owed.place();
+    let what = &owed.what;
+    let summary = if !status.regions.iter().any(|view| view.name == region) {
+        format!("{region} is no longer configured, but obligation {id} is open ({what})")
+    } else if owed.waits_for_operator {
+        format!("obligation {id} in {region} waits for an operator ({what})")
+    } else {
+        return None;
     };
     let problem =
         Problem::new(Kind::Obligation, Warning, Subject::Execution(owed.execution.0.clone()), summary);
@@ -426,7 +435,8 @@ fn obligation(owed: &ObligationView, status: &Status) -> Option<Problem> {
     if !owed.waits_for_operator {
         return Some(problem.because("`pointsman workflow list` shows its last result"));
     }
-    let (of, verb) = (workflow::Subject::Obligation(id), OrderVerb::Applied);
+    let of = workflow::Subject::Obligation(id);
+    let verb = OrderVerb::Applied;
     let resolve =
         suggested(&OrderKind::Steer { of, verb, question: None, even_if: EvenIf::default() }, status.at);
     Some(

@@ -55,7 +55,8 @@ struct RegionView {
 
 impl ShownService {
     pub(super) fn of(daemon: &Daemon, id: ServiceId) -> Option<Self> {
-        let (setup, choice) = (daemon.setup(), daemon.traffic().choice(id)?);
+        let setup = daemon.setup();
+        let choice = daemon.traffic().choice(id)?;
         let service = daemon.aliases().filled(id).unwrap_or(&setup.config.services[id]);
         let offer = |region| Offer::of(service, region);
         let outcomes = choice.outcomes.iter().map(|outcome| {
@@ -93,7 +94,8 @@ impl ShownService {
         let standing = |it: &ShownRegion| outcome.map_or_else(|| it.for_any_client(), |at| it.standings[at]);
         let Some(address) = question.address else { return Ok(standing(region)) };
 
-        let (share, mut own) = (standing(region).share, region.of_address(standing(region), address)?);
+        let share = standing(region).share;
+        let mut own = region.of_address(standing(region), address)?;
         let larger =
             self.regions.iter().map(|it| (it, standing(it).share)).filter(|(_, other)| *other > share);
         if let Some((largest, its_share)) = larger.max_by(|one, other| one.1.total_cmp(&other.1))

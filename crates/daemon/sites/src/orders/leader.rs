@@ -60,9 +60,10 @@ impl Sites {
 
     /// Queues the reply to another site's order.
     pub fn send_reply(&mut self, key: String, reply: Reply, reads_kinds: bool) {
-        let answer = match reads_kinds {
-            true => Answer::Typed(reply),
-            false => Answer::Text(reply.map(|accepted| accepted.message).map_err(String::from)),
+        let answer = if reads_kinds {
+            Answer::Typed(reply)
+        } else {
+            Answer::Text(reply.map(|accepted| accepted.message).map_err(String::from))
         };
         self.outbox.put(key, &answer);
     }
@@ -82,7 +83,9 @@ impl Sites {
         self.orders.patience.retain(|_, (_, until)| now.since(*until) < OTHERS_WAIT * 2);
         let (write, until) =
             *self.orders.patience.entry(ticket.round).or_insert((written, now + OTHERS_WAIT));
-        let (mut have, mut late, mut remarks) = (Vec::new(), Vec::new(), Vec::new());
+        let mut have = Vec::new();
+        let mut late = Vec::new();
+        let mut remarks = Vec::new();
         for (site, report) in &self.peers.reports {
             let applied = self.peers.applied.get(site).map(|head| (head.epoch, head.write));
             let unable = report

@@ -241,7 +241,8 @@ impl Sites {
 
     /// The orders that an earlier leader has taken and not answered.
     pub fn take_orphans(&mut self) -> BTreeMap<String, u64> {
-        let (epoch, orders) = (self.head().map_or(0, |head| head.epoch), &mut self.orders);
+        let epoch = self.head().map_or(0, |head| head.epoch);
+        let orders = &mut self.orders;
         orders.taken.retain(|key, _| orders.asking.contains_key(key));
         take_where(&mut orders.taken, |_, taken| *taken < epoch)
     }

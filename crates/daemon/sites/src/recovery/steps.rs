@@ -43,9 +43,12 @@ impl Sites {
 
     /// The copies that the configured sites have reported, this site's included.
     pub(crate) fn copies<'a>(&'a self, config: &'a Config) -> BTreeMap<&'a str, &'a CopyReport> {
-        let copy = |site: &String| match *site == self.name {
-            true => self.recovery.as_ref()?.report(),
-            false => self.peers.reports.get(site)?.copy.as_ref(),
+        let copy = |site: &String| {
+            if *site == self.name {
+                self.recovery.as_ref()?.report()
+            } else {
+                self.peers.reports.get(site)?.copy.as_ref()
+            }
         };
         config.sites.iter().filter_map(|site| Some((site.as_str(), copy(site)?))).collect()
     }
@@ -105,7 +108,8 @@ impl Sites {
     }
 
     fn describe_recovery(&self, config: &Config) -> String {
-        let (copies, store) = (self.copies(config), self.recovery.as_ref().and_then(|it| it.store.version()));
+        let copies = self.copies(config);
+        let store = self.recovery.as_ref().and_then(|it| it.store.version());
         let choose = "compare the copies in `pointsman status`, then run `pointsman store adopt --from SITE --reason \"…\"`";
         let state = match verdict(&config.sites, &copies, store.as_ref()) {
             Verdict::From(site) => format!("{site} is writing its copy back"),
@@ -126,7 +130,8 @@ impl Sites {
             self.compare_with(self.copy.clone(), now.mono);
         }
         let recovery = self.recovery.as_ref()?;
-        let (store, own) = (recovery.store.version(), self.copy.version());
+        let store = recovery.store.version();
+        let own = self.copy.version();
         let is_disputed = self.is_disputed(config, || store.clone());
         let is_abandoned = self.filled_by_other().is_some_and(|site| !self.peers.reports.contains_key(&site));
         let is_alarming = own.is_some() || is_disputed || is_abandoned;
@@ -159,7 +164,8 @@ impl Sites {
         let is_first = recovery.alarm.is_none();
         if is_first || has_new_copy {
             let choice = recovery.alarm.as_mut().and_then(|alarm| alarm.report.choice.take());
-            let (version, counters) = (self.copy.version(), Counters::of(&self.copy));
+            let version = self.copy.version();
+            let counters = Counters::of(&self.copy);
             let is_unused = self.copy.is_unused();
             let report =
                 CopyReport { version, summary: summary(&self.copy, now), counters, is_unused, choice };
@@ -185,12 +191,11 @@ impl Sites {
         let description =
             format!("The shared state is restored from the copy of {writer}, and workflows can run again.");
         if let Some(choice) = alarm.as_ref().and_then(|alarm| alarm.report.choice.as_ref()) {
-            let answer =
-                match choice.site == writer || self.leader.is_none() {
-                    true => Ok(Accepted::stored(&description)),
-                    false => Err(RefusedKind::Conflict
-                        .because(format!("the copy of {writer} was written back instead"))),
-                };
+            let answer = if choice.site == writer || self.leader.is_none() {
+                Ok(Accepted::stored(&description))
+            } else {
+                Err(RefusedKind::Conflict.because(format!("the copy of {writer} was written back instead")))
+            };
             changes.push(SitesChange::Reply(ANSWER.to_owned(), answer));
         }
         if alarm.is_some_and(|alarm| alarm.notified || fill.is_some()) {
@@ -278,7 +283,8 @@ impl Sites {
         }
         let choice =
             Choice { site: site.to_owned(), owner: order.owner.clone(), reason: order.reason.clone() };
-        (alarm.report.choice, alarm.chosen_at) = (Some(choice), now.mono);
+        alarm.report.choice = Some(choice);
+        alarm.chosen_at = now.mono;
         Ok(ANSWER.to_owned())
     }
 

@@ -13,8 +13,11 @@ impl Sites {
         let config = &*setup.config;
         let (term, recovery) = self.term.zip(self.recovery.as_ref())?;
         let new = (recovery.fill.is_none() && self.should_fill(config, now.mono)).then(|| {
-            let others: Vec<_> =
-                self.copies(config).into_values().filter(|_| recovery.alarm().is_some()).collect();
+            let others: Vec<_> = if recovery.alarm().is_some() {
+                self.copies(config).into_values().collect()
+            } else {
+                Vec::new()
+            };
             let mut fill = Fill::new(
                 &self.copy,
                 self.head().unwrap_or(self.embedded),

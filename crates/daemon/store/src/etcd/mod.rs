@@ -61,7 +61,8 @@ impl SharedStore {
     pub fn connect(options: EtcdStore, identity: ProcessIdentity) -> Self {
         let (requests, inbox) = mpsc::unbounded_channel();
         let (notify, events) = mpsc::unbounded_channel();
-        let (leads_until, joined_since) = (Arc::default(), Arc::default());
+        let leads_until = Arc::default();
+        let joined_since = Arc::default();
         let shown = (Arc::clone(&leads_until), Arc::clone(&joined_since));
         let session = Session::new(options, identity, notify, shown.0, shown.1);
         let task = tokio::spawn(session.run(inbox));

@@ -35,7 +35,8 @@ impl OwnKeys {
     /// Drops what ends with the lease. The caller counts orders that were not written as not given, and reports again.
     pub(super) fn lose(&mut self) {
         self.waiting.retain(|_, text| text.is_none());
-        (self.sending, self.last) = (Changes::new(), 0);
+        self.sending = Changes::new();
+        self.last = 0;
     }
 
     /// The next write; `None` if nothing waits.
@@ -72,9 +73,10 @@ impl OwnKeys {
     /// Processes the answer to [`Self::transaction`].
     pub(super) fn answered(&mut self, done: &Done, lease: i64) {
         let found = found(done);
-        self.last = match done.succeeded {
-            true => done.header.as_ref().map_or(0, |header| header.revision),
-            false => found.map_or(0, |mark| mark.revision),
+        self.last = if done.succeeded {
+            done.header.as_ref().map_or(0, |header| header.revision)
+        } else {
+            found.map_or(0, |mark| mark.revision)
         };
         // An earlier attempt may have succeeded although its answer was lost.
         if done.succeeded || found.is_some_and(|mark| mark.value == self.mark(lease).as_bytes()) {

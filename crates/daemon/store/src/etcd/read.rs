@@ -47,7 +47,8 @@ pub(super) async fn all(
     most: &mut PageLimit,
 ) -> Result<(u64, Vec<KeyChange>), EtcdError> {
     let Range { key, end } = below(prefix);
-    let (mut page, mut all) = (Page { key, end, limit: FIRST_KEYS.min(most.0), revision: 0 }, Vec::new());
+    let mut page = Page { key, end, limit: FIRST_KEYS.min(most.0), revision: 0 };
+    let mut all = Vec::new();
     loop {
         let asked = Clock.mono();
         let found = client.page(page.clone()).await.inspect_err(|_| {
@@ -62,9 +63,9 @@ pub(super) async fn all(
             page.revision = found.header.map_or(0, |header| header.revision);
         }
         all.extend(found.pairs.iter().map(|pair| change(prefix, pair, true)));
-        match found.pairs.last().filter(|_| found.more) {
-            Some(last) => page.key = [last.key.as_slice(), &[0]].concat(),
-            None => return Ok((page.revision.unsigned_abs(), all)),
+        match found.pairs.last() {
+            Some(last) if found.more => page.key = [last.key.as_slice(), &[0]].concat(),
+            _ => return Ok((page.revision.unsigned_abs(), all)),
         }
     }
 }

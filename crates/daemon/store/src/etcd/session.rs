@@ -211,7 +211,10 @@ impl Session {
     }
 
     fn publish_leadership(&self) {
-        let until = self.lease.filter(|_| self.feed.leads()).map_or(0, |lease| lease.until.0.as_millis());
+        let until = match self.lease {
+            Some(lease) if self.feed.leads() => lease.until.0.as_millis(),
+            _ => 0,
+        };
         self.leads_until.store(u64::try_from(until).unwrap_or(u64::MAX), Ordering::Release);
     }
 
@@ -309,7 +312,8 @@ impl Session {
             otherwise: Vec::new(),
         };
         let done = client.transact(claim).await?;
-        let revision = done.header.filter(|_| done.succeeded).map(|header| header.revision.unsigned_abs());
+        let revision =
+            if done.succeeded { done.header.map(|header| header.revision.unsigned_abs()) } else { None };
         revision.ok_or_else(|| Ended::Failed(EtcdError::other(name_taken(site))))
     }
 
@@ -419,7 +423,8 @@ impl Session {
 
     /// Sends the requests that are due and not under way.
     fn send_due(&mut self, client: &Client, requests: &mut Requests) {
-        let (now, lease) = (Clock.mono(), self.lease_id());
+        let now = Clock.mono();
+        let lease = self.lease_id();
         let send = |transaction| {
             let client = client.clone();
             async move { client.transact(transaction).await }
@@ -430,7 +435,9 @@ impl Session {
             {
                 requests.own.spawn(send(own));
             }
-            if let Some(attempt) = self.feed.unsent().filter(|_| requests.write.is_empty()).cloned() {
+            if requests.write.is_empty()
+                && let Some(attempt) = self.feed.unsent().cloned()
+            {
                 let done = send(self.write(&attempt));
                 requests.write.spawn(async move { (attempt, done.await) });
             }
@@ -453,11 +460,8 @@ impl Session {
             requests.upkeep_at = now + upkeep::interval(&self.options);
             let history = self.feed.position().zip(self.options.retain_history);
             let old = history.and_then(|(revision, retain)| self.history.due(revision, retain, now));
-            requests.upkeep.spawn(upkeep::inspect(
-                client.clone(),
-                self.key("head"),
-                old.filter(|_| self.feed.leads()),
-            ));
+            let old = if self.feed.leads() { old } else { None };
+            requests.upkeep.spawn(upkeep::inspect(client.clone(), self.key("head"), old));
         }
     }
 
@@ -478,7 +482,8 @@ impl Session {
 
     /// The transaction of a write that only the leader may make.
     fn write(&self, attempt: &Attempt) -> Transaction {
-        let (leader, head) = (self.key("leader"), self.key("head"));
+        let leader = self.key("leader");
+        let head = self.key("head");
         Transaction {
             when: vec![
                 Compare::new(&leader, Expected::Revision(attempt.term.cast_signed())),

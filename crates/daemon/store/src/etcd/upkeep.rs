@@ -73,7 +73,8 @@ mod tests {
 
     #[test]
     fn history_is_kept_for_at_least_the_configured_time() {
-        let (mut history, retain) = (History::default(), Duration::from_secs(40));
+        let mut history = History::default();
+        let retain = Duration::from_secs(40);
         let due = (0..75).filter_map(|second| {
             Some((second, history.due(second, retain, Mono(Duration::from_secs(second)))?))
         });

@@ -7,7 +7,8 @@ use crate::{Import, ImportedJournal, Reader, ReplayedRecord, StoredRecord};
 /// A journal with a closed thread 1, a record that ends thread 2 and opens thread 4, and an open thread 5.
 fn foreign(next: u64) -> Import {
     let record = |index: u64, threads: &[Thread]| {
-        let (kind, body) = ("foreign".to_owned(), index.to_string());
+        let kind = "foreign".to_owned();
+        let body = index.to_string();
         (StoredRecord { index, epoch: 40 + index, at: at(100 + index as i64), kind, body }, threads.to_vec())
     };
     let records = vec![
@@ -78,7 +79,8 @@ fn a_power_cut_leaves_all_of_an_import_or_nothing() {
     let whole = filled(&[]);
     let first = whole.operations();
     drop(open(&whole, Some(foreign(7))).unwrap());
-    let (mut rng, mut outcomes) = (fastrand::Rng::with_seed(1), std::collections::BTreeSet::new());
+    let mut rng = fastrand::Rng::with_seed(1);
+    let mut outcomes = std::collections::BTreeSet::new();
     for operation in first..whole.operations() {
         let platter = filled(&[(operation, Fault::Crash)]);
         let acknowledged = open(&platter, Some(foreign(7))).is_ok();

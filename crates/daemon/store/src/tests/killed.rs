@@ -52,7 +52,8 @@ fn every_acknowledged_record_survives_kill_9() {
             .unwrap();
         let mut child = Child(child);
         let lines = BufReader::new(child.0.stdout.take().unwrap()).lines();
-        let (mut acknowledged, mut seen) = (0, 0);
+        let mut acknowledged = 0;
+        let mut seen = 0;
         let enough = rng.u32(1..25);
         for line in lines.map_while(Result::ok) {
             // The test harness may have printed something on the same line.

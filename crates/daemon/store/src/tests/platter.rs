@@ -46,7 +46,8 @@ impl Platter {
         let platter = Self::default();
         super::super::open::make(platter.clone(), std::path::Path::new("platter")).unwrap();
         let mut inner = platter.lock();
-        (inner.operations, inner.faults) = (0, faults.to_vec());
+        inner.operations = 0;
+        inner.faults = faults.to_vec();
         drop(inner);
         platter
     }

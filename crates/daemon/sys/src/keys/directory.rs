@@ -325,9 +325,10 @@ pub fn signing_key(directory: &Path, record: &KeyRecord) -> Result<SigningKey, S
     let document = pem::read(&text).map_err(|why| named(&why))?;
     let key = SigningKey::from_pkcs8(record.algorithm, record.role.flags(), document.reveal());
     let key = key.map_err(|why| named(&why))?;
-    match key.tag() == record.tag {
-        true => Ok(key),
-        false => Err(named(&format_args!("the key's tag is {}, which does not match {RING}", key.tag()))),
+    if key.tag() == record.tag {
+        Ok(key)
+    } else {
+        Err(named(&format_args!("the key's tag is {}, which does not match {RING}", key.tag())))
     }
 }
 

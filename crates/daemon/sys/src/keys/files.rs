@@ -45,7 +45,8 @@ pub(super) fn check_directory(path: &Path) -> Result<(), String> {
         return Err(format!("{} is not a directory", path.display()));
     }
     if metadata.mode() & 0o022 != 0 {
-        let (path, mode) = (path.display(), metadata.mode() & 0o777);
+        let path = path.display();
+        let mode = metadata.mode() & 0o777;
         return Err(format!("others may write to {path} (mode {mode:04o}); run: chmod go-rwx {path}"));
     }
     Ok(())
@@ -56,7 +57,8 @@ pub(super) fn check_directory(path: &Path) -> Result<(), String> {
 pub(super) fn read_secret(path: &Path) -> Result<Vec<u8>, String> {
     let (file, metadata) = open(path)?;
     if metadata.mode() & 0o077 != 0 {
-        let (path, mode) = (path.display(), metadata.mode() & 0o777);
+        let path = path.display();
+        let mode = metadata.mode() & 0o777;
         return Err(format!("others may read the key {path} (mode {mode:04o}); run: chmod 600 {path}"));
     }
     let us = rustix::process::geteuid().as_raw();

@@ -90,7 +90,8 @@ mod tests {
         let key = |secret: String| {
             read_foreign(&format!("Algorithm: 13\nPrivateKey: {secret}"), &public).unwrap().key
         };
-        let (short, whole) = ("AQEB".repeat(10) + "AQ==", format!("AAEB{}AQE=", "AQEB".repeat(9)));
+        let short = "AQEB".repeat(10) + "AQ==";
+        let whole = format!("AAEB{}AQE=", "AQEB".repeat(9));
         assert_eq!(key(short).reveal(), key(whole).reveal());
     }
 

@@ -82,7 +82,8 @@ pub(crate) fn prepare_keys(
     awaited: &BTreeSet<Name>,
     now: Timestamp,
 ) -> Result<(Refused, Diagnostics), Diagnostics> {
-    let (mut keyless, mut diagnostics) = (Refused::new(), Diagnostics::default());
+    let mut keyless = Refused::new();
+    let mut diagnostics = Diagnostics::default();
     // A daemon in `observe` mode serves nothing, so no change of keys could ever come into force.
     if config.sites.len() > 1 || config.mode == Mode::Observe {
         return Ok((keyless, diagnostics));
@@ -114,7 +115,8 @@ pub(crate) fn prepare_keys(
             Ok(SteppedKeys { made, .. }) if made.is_empty() => {}
             Ok(SteppedKeys { made, .. }) => {
                 let keys: Vec<_> = made.iter().map(|(tag, role)| format!("{role} {tag}")).collect();
-                let (keys, directory) = (keys.join(", "), dnssec.directory.display());
+                let keys = keys.join(", ");
+                let directory = dnssec.directory.display();
                 diagnostics
                     .warn(&dnssec.place, format!("{} has new keys in {directory}: {keys}", zone.name))
                     .help("back up that directory; `pointsman keys status` shows when to update the DS record at the parent");
@@ -137,9 +139,10 @@ pub(crate) fn prepare_keys(
     let zones = signed_zones(config).filter_map(|(zone, dnssec)| {
         // A zone whose keys are lost keeps its entry, which is the only evidence that it had any. One that
         // never had keys gets no entry.
-        let directory = match keyless.contains_key(&zone.name) || awaited.contains(&zone.name) {
-            true => known.directory(&zone.name)?,
-            false => &dnssec.directory,
+        let directory = if keyless.contains_key(&zone.name) || awaited.contains(&zone.name) {
+            known.directory(&zone.name)?
+        } else {
+            &dnssec.directory
         };
         Some((&zone.name, directory))
     });
@@ -169,9 +172,10 @@ fn lost_before<'k>(known: &'k Known, zone: &Name) -> Option<&'k Path> {
 /// The note of signed zones cannot be read or written.
 pub fn forget_lost_keys(config: &Config, zone: &Name) -> Result<bool, String> {
     let known = Known::read(config)?;
-    match lost_before(&known, zone).is_some() {
-        true => known.without(zone).save(config).map(|()| true),
-        false => Ok(false),
+    if lost_before(&known, zone).is_some() {
+        known.without(zone).save(config).map(|()| true)
+    } else {
+        Ok(false)
     }
 }
 
@@ -282,9 +286,10 @@ pub(crate) fn check_dropped(
                      parent has a DS record for it, validators reject its answers as bogus",
                     directory.display()
                 );
-                let diagnostic = match takes_over {
-                    true => diagnostics.error(&zone.place, message),
-                    false => diagnostics.warn(&zone.place, message),
+                let diagnostic = if takes_over {
+                    diagnostics.error(&zone.place, message)
+                } else {
+                    diagnostics.warn(&zone.place, message)
                 };
                 diagnostic.help(format!(
                     "restore the keys and `dnssec:`; or have the DS record deleted, and then confirm with \
@@ -365,10 +370,7 @@ fn peek_keys(directory: &Path) -> Result<Option<KeyRing>, String> {
 /// point to the keys.
 fn restart_waiting_times(directory: &KeyDirectory) -> Result<(), String> {
     let mut ring = directory.ring()?;
-    match ring.restart_waits() {
-        true => directory.save(&ring),
-        false => Ok(()),
-    }
+    if ring.restart_waits() { directory.save(&ring) } else { Ok(()) }
 }
 
 /// Whether nobody relies on these keys: the parent never received a DS record for a key in the zone, or removed it long
@@ -381,7 +383,8 @@ fn is_free(ring: &KeyRing, policy: &KeyPolicy, now: Timestamp) -> bool {
 /// the daemon makes them when it starts. Also returns the zones whose keys cannot be read, or are missing
 /// although there are several sites.
 pub(crate) fn load_keys(config: &Config, now: Timestamp) -> (Vec<Arc<ZoneKeys>>, Refused) {
-    let (mut loaded, mut keyless) = (Vec::new(), Refused::new());
+    let mut loaded = Vec::new();
+    let mut keyless = Refused::new();
     let many = config.sites.len() > 1;
     for (zone, dnssec) in signed_zones(config) {
         let mut diagnostics = Diagnostics::default();
@@ -389,7 +392,8 @@ pub(crate) fn load_keys(config: &Config, now: Timestamp) -> (Vec<Arc<ZoneKeys>>,
             Ok(Some(keys)) => loaded.push(Arc::new(keys)),
             Ok(None) if !many => {}
             Ok(None) => {
-                let (name, directory) = (&zone.name, dnssec.directory.display());
+                let name = &zone.name;
+                let directory = dnssec.directory.display();
                 diagnostics
                     .error(
                         &dnssec.place,

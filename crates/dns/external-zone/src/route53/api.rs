@@ -66,7 +66,8 @@ impl<'a> Api<'a> {
 
     /// All record sets of a name.
     pub async fn sets(&self, name: &str) -> CallResult<Vec<ExistingSet>> {
-        let (mut sets, mut from) = (Vec::new(), (name.to_owned(), None, None));
+        let mut sets = Vec::new();
+        let mut from = (name.to_owned(), None, None);
         loop {
             // The signature requires the keys in this order.
             let (start, rtype, identifier) = &from;

@@ -93,7 +93,8 @@ pub(super) fn of_weights(weights: &Weights, present: &Sets) -> Result<Vec<Change
             let wanted = weights.get(identifier);
             *sums.entry(&set.rtype).or_default() += u32::from(*wanted.unwrap_or(&now));
             changes.extend(wanted.map(|weight| {
-                let (present, wanted) = (Some(set.xml.clone()), set.weighing(*weight));
+                let present = Some(set.xml.clone());
+                let wanted = set.weighing(*weight);
                 Change { present, wanted, exact: true }
             }));
         }
@@ -122,7 +123,8 @@ fn actions(changes: &[Change]) -> impl Iterator<Item = (&str, &String)> {
 /// Refuses a batch that is too large. Route 53 does so with the same code as for the trial batch of a readiness check,
 /// which would therefore pass.
 pub(super) fn check_size(changes: &[Change]) -> Result<(), String> {
-    let (mut records, mut characters) = (0, 0);
+    let mut records = 0;
+    let mut characters = 0;
     for (action, set) in actions(changes) {
         let times = if action == "UPSERT" { 2 } else { 1 };
         for (value, _) in set.split("<Value>").skip(1).filter_map(|rest| rest.split_once("</Value>")) {
@@ -132,12 +134,13 @@ pub(super) fn check_size(changes: &[Change]) -> Result<(), String> {
             characters += times * (value.len() - entities.sum::<usize>());
         }
     }
-    match records <= RECORDS_MAX && characters <= CHARACTERS_MAX {
-        true => Ok(()),
-        false => Err(format!(
+    if records <= RECORDS_MAX && characters <= CHARACTERS_MAX {
+        Ok(())
+    } else {
+        Err(format!(
             "Route 53 takes {RECORDS_MAX} records and {CHARACTERS_MAX} characters at once, and counts this change as \
              {records} and {characters}: split the stage"
-        )),
+        ))
     }
 }
 

@@ -137,7 +137,8 @@ async fn changes(
     text: &str,
 ) -> CallResult<Vec<Change>> {
     let never = |why: String| not_applied(why, RetryAdvice::Never);
-    let (records, none) = (records(op).map_err(never)?, Weights::new());
+    let records = records(op).map_err(never)?;
+    let none = Weights::new();
     let weights = zone.weights.get(&op.region).unwrap_or(&none);
     let names = batch::names(&records, weights);
     if names.is_empty() {

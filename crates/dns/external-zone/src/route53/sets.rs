@@ -134,7 +134,8 @@ pub(super) fn listed(name: &str) -> String {
 
 /// Writes escapes with the octal digits of Route 53 in place of a master file's decimal ones.
 fn octal(text: &str) -> String {
-    let (mut out, mut rest) = (String::with_capacity(text.len()), text);
+    let mut out = String::with_capacity(text.len());
+    let mut rest = text;
     while let Some((before, after)) = rest.split_once('\\') {
         out.push_str(before);
         out.push('\\');

@@ -38,7 +38,8 @@ pub(super) fn sign(
     if let Some(token) = &keys.session_token {
         signed.push(("x-amz-security-token", token.reveal()));
     }
-    let (key_id, secret) = (keys.access_key_id.reveal(), &keys.secret_access_key);
+    let key_id = keys.access_key_id.reveal();
+    let secret = &keys.secret_access_key;
     let authorization = Signer { key_id, secret, region, service: "route53" }.authorization(&Signed {
         method: method.as_str(),
         path: url.path(),

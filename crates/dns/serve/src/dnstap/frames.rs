@@ -124,7 +124,9 @@ fn read_control(stream: &mut UnixStream) -> io::Result<u32> {
         let mut octets = [0; 4];
         stream.read_exact(&mut octets).map(|()| u32::from_be_bytes(octets))
     };
-    let (escape, length, kind) = (word()?, word()?, word()?);
+    let escape = word()?;
+    let length = word()?;
+    let kind = word()?;
     if escape != 0 || !(4..=CONTROL_OCTETS_MAX).contains(&length) {
         return Err(io::Error::new(ErrorKind::InvalidData, "the receiver does not speak Frame Streams"));
     }

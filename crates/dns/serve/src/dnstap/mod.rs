@@ -82,7 +82,8 @@ impl Tap {
         if self.is_disconnected.load(Ordering::Relaxed) {
             return Counter::TapLost;
         }
-        let (query, answer) = (query.to_vec(), answer.to_vec());
+        let query = query.to_vec();
+        let answer = answer.to_vec();
         let copied = Copied { query, answer, asker: *asker, at: Clock.now().wall };
         match self.copies.try_send(copied) {
             Ok(()) => Counter::TapTaken,
@@ -129,7 +130,8 @@ impl Writer {
             match Frames::open(path) {
                 Ok(frames) => {
                     pointsman_log::info!(path = %path.display(), "answers are copied to dnstap");
-                    (self.frames, self.has_logged_failure) = (Some((path.to_owned(), frames)), false);
+                    self.frames = Some((path.to_owned(), frames));
+                    self.has_logged_failure = false;
                 }
                 Err(why) if !std::mem::replace(&mut self.has_logged_failure, true) => {
                     pointsman_log::warn!(path = %path.display(), "cannot connect to the dnstap receiver, so dnstap messages are dropped: {why}");

@@ -13,7 +13,8 @@ fn socket() -> UdpSocket {
 
 #[test]
 fn answers_in_batches_and_skips_those_without_a_reply() {
-    let (server, client) = (socket(), socket());
+    let server = socket();
+    let client = socket();
     client.connect(server.local_addr().unwrap()).unwrap();
     let mut batch = Batch::new(false);
     for round in 0..3u8 {
@@ -127,7 +128,8 @@ fn over_ipv6_too_and_empty_ones_alone() {
 /// ones.
 #[test]
 fn where_segments_are_refused_nothing_is_lost() {
-    let (server, client) = (socket(), socket());
+    let server = socket();
+    let client = socket();
     client.connect(server.local_addr().unwrap()).unwrap();
     // The kernel cannot segment on a socket without checksums.
     set_option(&server, libc::SOL_SOCKET, libc::SO_NO_CHECK, 1).unwrap();
@@ -199,7 +201,8 @@ fn a_timeout_is_no_fault() {
 
 #[test]
 fn what_is_too_long_is_cut() {
-    let (server, client) = (socket(), socket());
+    let server = socket();
+    let client = socket();
     client.send_to(&[7; 1300], server.local_addr().unwrap()).unwrap();
     let mut batch = Batch::new(false);
     batch.receive(&server).unwrap();
@@ -211,7 +214,8 @@ fn what_is_too_long_is_cut() {
 
 #[test]
 fn a_reply_that_cannot_be_sent_holds_up_nobody() {
-    let (server, client) = (socket(), socket());
+    let server = socket();
+    let client = socket();
     for n in 0..3 {
         client.send_to(&[n], server.local_addr().unwrap()).unwrap();
     }

@@ -218,7 +218,10 @@ impl Keys {
     async fn transact(&self, when: Vec<Compare>, then: Vec<Operation>) -> Result<Option<i64>, String> {
         let then = then.into_iter().map(Into::into).collect();
         let done = self.client.transact(Transaction { when, then, otherwise: Vec::new() }).await?;
-        Ok(done.header.map(|header| header.revision).filter(|_| done.succeeded))
+        if !done.succeeded {
+            return Ok(None);
+        }
+        Ok(done.header.map(|header| header.revision))
     }
 
     // ── agents ──

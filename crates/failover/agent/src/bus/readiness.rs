@@ -98,7 +98,9 @@ pub(super) async fn answer(
         taken.retain(|id| questions.contains_key(id));
         for (id, op) in questions.into_iter().filter(|(id, _)| taken.insert(id.clone())) {
             let Ok(lease) = id.parse() else { continue };
-            let (keys, worker, key) = (keys.clone(), Arc::clone(worker), format!("findings/{id}/{name}"));
+            let keys = keys.clone();
+            let worker = Arc::clone(worker);
+            let key = format!("findings/{id}/{name}");
             // If this fails, the daemon reports that no answer came.
             tokio::spawn(async move { keys.publish(&key, &worker.ready(&op).await, lease).await });
         }

@@ -106,7 +106,8 @@ impl Seen {
     /// The outcome of the last call that was started: its own result, or the result of a later check. An inconclusive
     /// check does not show that the call has ended.
     fn became(&self) -> Option<&Outcome> {
-        let (started, result) = (self.started()?, self.result()?);
+        let started = self.started()?;
+        let result = self.result()?;
         let tells = match result.outcome {
             Outcome::Unknown { .. } => result.token == started.token,
             _ => result.token >= started.token,
@@ -246,7 +247,8 @@ mod tests {
 
     /// A call with this token, which is open until second 100.
     fn asked(index: u64) -> Seen {
-        let (token, digest) = (token(index), "d".to_owned());
+        let token = token(index);
+        let digest = "d".to_owned();
         let request = Request { token, deadline: at(100), digest, open: true, lease: 1 };
         Seen { request: kept(request), ..Seen::default() }
     }
@@ -325,7 +327,8 @@ mod tests {
         ];
         for (seen, expected) in table {
             let found = seen.answer(token(6)).map(|outcome| outcome.kind_and_text().0);
-            assert_eq!(found, expected.filter(|_| seen.newest() != Some(token(5))), "{seen:?}");
+            let expected = if seen.newest() == Some(token(5)) { None } else { expected };
+            assert_eq!(found, expected, "{seen:?}");
         }
         // The agent that had begun it is gone.
         let gone = asked(5).begun(OTHER, false).answer(token(5));

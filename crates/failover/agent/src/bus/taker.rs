@@ -122,7 +122,8 @@ impl Taker {
     /// Reads each partition, also those that are added later.
     async fn read_partitions(self: Arc<Self>) {
         let mut failures = FailureLog::default();
-        let (mut known, mut readers) = (BTreeSet::new(), JoinSet::new());
+        let mut known = BTreeSet::new();
+        let mut readers = JoinSet::new();
         let from = Clock.now().wall.saturating_sub(OLDEST).unwrap_or(Timestamp::MIN);
         loop {
             let pause = match Topic::connect(&Net::new(), &self.bus.kafka).await {
@@ -150,7 +151,8 @@ impl Taker {
 
     async fn read(self: Arc<Self>, number: i32, mut from: From) {
         let what = format!("partition {number}");
-        let (mut failures, mut reader) = (FailureLog::default(), None);
+        let mut failures = FailureLog::default();
+        let mut reader = None;
         loop {
             match self.next(number, from, &mut reader).await {
                 Ok(found) => {
@@ -210,8 +212,10 @@ impl Taker {
 
     /// Returns `false` if the keys have changed and the decision must be repeated.
     async fn decide(self: &Arc<Self>, keys: &Keys, command: &Command) -> Result<bool, String> {
-        let (call, order) = (command.call(), &command.order);
-        let (seen, now) = (keys.read(&call).await?, Clock.now().wall);
+        let call = command.call();
+        let order = &command.order;
+        let seen = keys.read(&call).await?;
+        let now = Clock.now().wall;
         let asked = Asked {
             token: order.token,
             act: order.act,

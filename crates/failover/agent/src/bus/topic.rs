@@ -59,7 +59,8 @@ impl Topic {
     pub async fn connect(net: &Net, kafka: &KafkaTopic) -> Result<Self, String> {
         let attempts =
             kafka.brokers.iter().map(|broker| Self::connect_through(net, kafka, broker.to_string()));
-        let (mut attempts, mut first_error) = (attempts.collect::<FuturesUnordered<_>>(), None);
+        let mut attempts = attempts.collect::<FuturesUnordered<_>>();
+        let mut first_error = None;
         while let Some(attempt) = attempts.next().await {
             match attempt {
                 Ok(topic) => return Ok(topic),
@@ -162,7 +163,8 @@ impl Reader {
                     .into_iter()
                     .map(|found| {
                         let Record { key, value, headers, .. } = found.record;
-                        let (key, body) = (key.unwrap_or_default(), value.unwrap_or_default());
+                        let key = key.unwrap_or_default();
+                        let body = value.unwrap_or_default();
                         Found { offset: found.offset, message: Ok(Message { key, headers, body }) }
                     })
                     .collect();

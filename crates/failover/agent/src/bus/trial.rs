@@ -47,7 +47,8 @@ pub fn try_agents<'a>(
 async fn run_trial(bus: &Bus, op: Op, restart: Option<Restart<'_>>) -> Result<Tried, String> {
     let run = format!("{:x}", Clock.now().wall.as_nanosecond());
     let execution = ExecutionId(format!("agent-test-1-{run}"));
-    let (keys, topic) = (Keys::connect(&bus.etcd).await?, Topic::connect(&Net::new(), &bus.kafka).await?);
+    let keys = Keys::connect(&bus.etcd).await?;
+    let topic = Topic::connect(&Net::new(), &bus.kafka).await?;
     let trial = Trial { keys, topic, op, execution };
 
     let first = trial.message("once", Act::Apply);
@@ -178,7 +179,8 @@ impl Trial {
 
     /// Asks about a call that another agent has begun and not ended.
     async fn check(&self, stage: &str) -> Result<Option<Seen>, String> {
-        let (call, message) = (self.call(stage), self.message(stage, Act::Observe));
+        let call = self.call(stage);
+        let message = self.message(stage, Act::Observe);
         self.request(stage, &message, |request| request.token.index -= 1).await?;
         let earlier = Token { index: TOKEN.index - 1, ..TOKEN };
         let started = Started { agent: "gone".to_owned(), token: earlier, until: Timestamp::UNIX_EPOCH };

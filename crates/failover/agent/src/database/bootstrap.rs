@@ -167,7 +167,9 @@ fn next(members: &[State]) -> Next {
 async fn inspect(net: &Net, op: &BootstrapOp, deadline: Deadline) -> Vec<State> {
     let mut inspections = JoinSet::new();
     for (at, (_, address)) in op.members.iter().enumerate() {
-        let (net, op, address) = (net.clone(), op.clone(), address.clone());
+        let net = net.clone();
+        let op = op.clone();
+        let address = address.clone();
         inspections.spawn(async move { (at, state(&net, &op, &address, deadline).await) });
     }
     let mut states = vec![State::Unknown("it was not inspected".to_owned()); op.members.len()];

@@ -49,7 +49,8 @@ pub(super) async fn test_replicas(task: Task<'_>, snapshot: &mut Snapshot) {
 
 async fn run(task: Task<'_>, id: ServerId, verb: &str) -> CallResult<()> {
     let Some(service) = &task.op.cloud else { return Ok(()) };
-    let (node, name) = (&task.op.nodes[id], &service.program);
+    let node = &task.op.nodes[id];
+    let name = &service.program;
     let environment = [
         ("CLUSTER", task.op.cluster.clone()),
         ("REGION", node.region.clone()),

@@ -208,7 +208,8 @@ impl<'a, S: Server> Attempt<'a, S> {
     /// again.
     async fn converge(&mut self) -> crate::CallResult<Option<Outcome>> {
         let task = self.task;
-        let (stream, settled) = (task.catch_up(), task.deadline.within(SETTLES_WITHIN));
+        let stream = task.catch_up();
+        let settled = task.deadline.within(SETTLES_WITHIN);
         self.observe(false).await?;
         self.note_earlier_demotion();
         'assess: loop {
@@ -288,9 +289,10 @@ impl<'a, S: Server> Attempt<'a, S> {
             if let Some(id) = self.unlocked_candidate() {
                 self.survey.locked(id).await?;
             }
-            match std::mem::take(&mut retry) {
-                true => self.survey.retry(Depth::Defects).await,
-                false => self.survey.refresh(Depth::Defects).await,
+            if std::mem::take(&mut retry) {
+                self.survey.retry(Depth::Defects).await;
+            } else {
+                self.survey.refresh(Depth::Defects).await;
             }
             // A fence is on the server's disk before the standby can replay it, so it holds even if the session ends.
             for (id, state) in &self.fenced {
@@ -303,21 +305,25 @@ impl<'a, S: Server> Attempt<'a, S> {
     }
 
     fn unlocked_candidate(&self) -> Option<ServerId> {
-        let (snapshot, request) = (self.survey.snapshot(), self.request());
+        let snapshot = self.survey.snapshot();
+        let request = self.request();
         let may_lock = self.promotes() && promotion::superseded(snapshot, &request).is_none();
         promotion::candidate(snapshot, &request).filter(|id| may_lock && !self.survey.is_locked(*id))
     }
 
     async fn perform(&mut self, plan: &AttemptPlan, step: &Step) -> crate::CallResult<()> {
         let task = self.task;
-        let (guards, cluster) = (&task.agents.guards, &task.op.cluster);
+        let guards = &task.agents.guards;
+        let cluster = &task.op.cluster;
         let region = |id: &ServerId| task.op.nodes[*id].region.as_str();
         let writer =
             || plan.writer.ok_or_else(|| not_applied("the plan has no writer", RetryAdvice::Backoff));
         if matches!(step, Step::Fence { was_writer: true, .. } | Step::Switchover { .. })
             && self.report.shut.is_empty()
         {
-            if let Some(id) = plan.writer.filter(|_| self.promotes()) {
+            if let Some(id) = plan.writer
+                && self.promotes()
+            {
                 Box::pin(super::cloud::test(task, id))
                     .await
                     .map_err(|why| not_applied(why, RetryAdvice::Backoff))?;
@@ -393,12 +399,15 @@ impl<'a, S: Server> Attempt<'a, S> {
     }
 
     async fn fence(&mut self, id: ServerId, fencing: Fencing) -> crate::CallResult<()> {
-        let (task, mut shut) = (self.task, None);
+        let task = self.task;
+        let mut shut = None;
         let session = self.survey.locked(id).await?;
         let began = Clock.now().wall;
         let fenced = session.fence(task, fencing, &mut shut).await;
         // Applications lose nothing by the fence of a server that is not their writer.
-        if let Some(roles) = shut.filter(|_| fencing.was_writer || task.op.role != DatabaseRole::Writer) {
+        if let Some(roles) = shut
+            && (fencing.was_writer || task.op.role != DatabaseRole::Writer)
+        {
             self.report.shut_out(id, roles, began);
         }
         let fence = fenced.map_err(|outcome| self.report.unfenceable(id, outcome))?;
@@ -469,13 +478,16 @@ impl<'a, S: Server> Attempt<'a, S> {
             };
             self.took_over = Some(TookOver { after, ..cut });
             entry.number = Some(number);
-            (entry.notes.promoted, entry.notes.took_over) = (Some(task.call.token), self.took_over.clone());
+            entry.notes.promoted = Some(task.call.token);
+            entry.notes.took_over = self.took_over.clone();
         }
-        (self.report.requested, self.report.promoted) = (true, true);
+        self.report.requested = true;
+        self.report.promoted = true;
         let fact = self.report.fact.get_or_insert_with(|| fact(task, plan, self.took_over.as_ref()));
         let roles = session.admit(task, &entry).await?;
         let Notes { promoted, took_over, lowered, .. } = entry.notes.clone();
-        (fact.token, fact.took_over) = (promoted.or(fact.token), took_over.or(fact.took_over.take()));
+        fact.token = promoted.or(fact.token);
+        fact.took_over = took_over.or(fact.took_over.take());
         fact.lowered = lowered.or(fact.lowered.take());
         for node in nodes().filter(|node| !fact.unfenced.contains(&node.target.address)).collect::<Vec<_>>() {
             fact.unfenced.push(node.target.address.clone());
@@ -524,10 +536,12 @@ impl<'a, S: Server> Attempt<'a, S> {
         let snapshot = self.survey.snapshot();
         let accepts_writes =
             |id: &ServerId| snapshot.state(*id).is_some_and(|state| state.role == WriteRole::Writer);
-        let Some(writer) = plan.writer.filter(accepts_writes).filter(|_| self.task.call.act == Act::Apply)
-        else {
+        let Some(writer) = plan.writer.filter(accepts_writes) else {
             return;
         };
+        if self.task.call.act != Act::Apply {
+            return;
+        }
         let expects_standby = snapshot.reachable().count() > 1;
         if let Ok(session) = self.survey.session(writer) {
             self.report.remarks.extend(session.assume_role(self.task, expects_standby).await);
@@ -538,7 +552,10 @@ impl<'a, S: Server> Attempt<'a, S> {
         let task = self.task;
         let writer =
             plan.writer.and_then(|writer| Some((writer, self.survey.snapshot().state(writer)?.clone())));
-        let Some((writer, state)) = writer.filter(|_| task.call.act == Act::Apply) else { return };
+        let Some((writer, state)) = writer else { return };
+        if task.call.act != Act::Apply {
+            return;
+        }
         if task.op.cloud.is_some() {
             return;
         }

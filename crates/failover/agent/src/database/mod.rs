@@ -129,7 +129,8 @@ async fn readiness<S: Server>(task: Task<'_>) -> Vec<ReadinessFinding> {
     survey.refresh(Depth::Notes).await;
     let mut findings = promotion::readiness(survey.snapshot(), &earlier, task.op);
     for (id, state) in survey.snapshot().reachable() {
-        let (region, writes) = (&task.op.nodes[id].region, state.role != WriteRole::Standby);
+        let region = &task.op.nodes[id].region;
+        let writes = state.role != WriteRole::Standby;
         findings.extend(task.agents.guards.trouble(&task.op.cluster, region, writes).await);
     }
     findings.extend(crate::pooler::client::ready(task.net(), &task.op.poolers, task.statement()).await);

@@ -268,7 +268,8 @@ pub(super) async fn ask(
     path: &str,
     body: &str,
 ) -> Result<Answer, Failure> {
-    let (scheme, place) = (if rest.tls { "https" } else { "http" }, place(rest, node));
+    let scheme = if rest.tls { "https" } else { "http" };
+    let place = place(rest, node);
     let url = Url::parse(&format!("{scheme}://{place}{path}")).map_err(|why| {
         Failure::unmeasured(format!("{place} is not a valid host and port for a URL: {why}"))
     })?;
@@ -326,7 +327,8 @@ mod tests {
 
     #[test]
     fn a_region_is_its_leader() {
-        let (yes, no) = (Some(true), Some(false));
+        let yes = Some(true);
+        let no = Some(false);
         let strings = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect::<Vec<_>>();
         assert_eq!(picked(&[yes, no, no, yes]), (strings(&["db0", "db3"]), vec![]));
         // A leader that answers counts, even if other servers do not respond.

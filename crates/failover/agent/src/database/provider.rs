@@ -30,7 +30,7 @@ fn object(task: Task<'_>, id: ServerId) -> Result<&KubernetesObject, String> {
 pub(super) async fn observe(task: Task<'_>, snapshot: &Snapshot) -> Vec<Result<Declaration, String>> {
     let may_be_open = |id: ServerId| snapshot.state(id).is_none_or(|state| state.role == WriteRole::Writer);
     let is_own = |id: ServerId| task.op.nodes[id].region == task.op.region;
-    let servers = (0..task.op.nodes.len()).filter(|_| task.op.provider.is_some());
+    let servers = if task.op.provider.is_some() { 0..task.op.nodes.len() } else { 0..0 };
     let fence_waits = task.op.owed.is_some()
         && servers.clone().any(|id| is_own(id) && may_be_open(id))
         && !task.call.attempt.is_multiple_of(PATIENT_EVERY);
@@ -41,12 +41,13 @@ pub(super) async fn observe(task: Task<'_>, snapshot: &Snapshot) -> Vec<Result<D
         let has_system = |own| {
             snapshot.reachable().any(|(_, it)| matches!(it.log, Log::Wal { system, .. } if system == own))
         };
-        match declared.system.is_none_or(has_system) {
-            true => Ok(declared),
-            false => Err(format!(
+        if declared.system.is_none_or(has_system) {
+            Ok(declared)
+        } else {
+            Err(format!(
                 "no server that answers has the system identifier of `{}`: check `cloudnative_pg`",
                 declared.name
-            )),
+            ))
         }
     });
     join_all(each).await

@@ -75,7 +75,9 @@ async fn converge<P: Procedure>(
     course: &mut Course<P::Step>,
     patience: Deadline,
 ) -> CallResult<Outcome> {
-    let (mut is_observed, mut observed_at, mut logged) = (true, Clock.mono(), String::new());
+    let mut is_observed = true;
+    let mut observed_at = Clock.mono();
+    let mut logged = String::new();
     let why = loop {
         match course.advance() {
             Action::Observe => {
@@ -117,12 +119,16 @@ pub(super) struct Terms<'a> {
 
 impl<'a> Terms<'a> {
     pub fn new(call: &'a Call, op: &'a RejoinOp) -> Self {
-        let (key, began) = (call.idempotency_key(), Clock.now().wall);
+        let key = call.idempotency_key();
+        let began = Clock.now().wall;
         Self { op: &op.database, call, policy: op.lost_commits, key, began }
     }
 
     pub fn request(&self) -> Request<'_> {
-        let (op, act, token, approval) = (self.op, Act::Apply, self.call.token, self.call.approval());
+        let op = self.op;
+        let act = Act::Apply;
+        let token = self.call.token;
+        let approval = self.call.approval();
         Request { op, act, key: &self.key, token, approval, began: self.began, done: &[], patient: true }
     }
 

@@ -78,7 +78,8 @@ impl<'a> Report<'a> {
     }
 
     fn name(&self, id: ServerId) -> String {
-        let (op, node) = (self.task.op, &self.task.op.nodes[id]);
+        let op = self.task.op;
+        let node = &self.task.op.nodes[id];
         if op.patroni.is_some() { node.region.clone() } else { op.name_of(node) }
     }
 
@@ -120,7 +121,8 @@ impl<'a> Report<'a> {
         else {
             return outcome;
         };
-        let (old, new) = (self.name(id), &self.task.op.region);
+        let old = self.name(id);
+        let new = &self.task.op.region;
         let way_out = format!(
             "If {old} cannot be repaired, stop its database server and retry: \
              {new} then takes over as from an unreachable writer"
@@ -129,7 +131,8 @@ impl<'a> Report<'a> {
     }
 
     pub fn leave_request(&mut self, request: Option<PromotionRequest>) {
-        (self.requested, self.request) = (request.is_some(), request);
+        self.requested = request.is_some();
+        self.request = request;
     }
 
     pub fn barred(&mut self, region: &'a str, stopped: bool) {
@@ -211,8 +214,11 @@ impl<'a> Report<'a> {
     /// The outcome of a plan whose steps are done.
     pub fn finished(&mut self, plan: &AttemptPlan, snapshot: &Snapshot) -> CallResult<Outcome> {
         let op = self.task.op;
-        let writer =
-            plan.writer.and_then(|id| snapshot.state(id)).filter(|_| op.role == DatabaseRole::Writer);
+        let writer = if op.role == DatabaseRole::Writer {
+            plan.writer.and_then(|id| snapshot.state(id))
+        } else {
+            None
+        };
         let mut text: Vec<String> = writer.iter().map(|writer| self.headline(plan, writer)).collect();
         text.extend(self.proof.take());
         text.extend(plan.remarks.iter().cloned());
@@ -238,7 +244,8 @@ impl<'a> Report<'a> {
             self.outputs.extend(loss.outputs(op.unit(), snapshot.at));
         }
         for id in &plan.unfenced {
-            let (name, region) = (self.name(*id), &op.nodes[*id].region);
+            let name = self.name(*id);
+            let region = &op.nodes[*id].region;
             let absence = snapshot.absent().find(|(absent, _)| absent == id);
             let why = absence.map_or("it did not answer", |(_, absence)| &absence.why);
             if self.barred.get(region.as_str()) == Some(&true) {
@@ -266,7 +273,8 @@ impl<'a> Report<'a> {
     }
 
     fn headline(&mut self, plan: &AttemptPlan, writer: &ReportedState) -> String {
-        let (region, timeline) = (&self.task.op.region, writer.timeline());
+        let region = &self.task.op.region;
+        let timeline = writer.timeline();
         self.output("region", region);
         self.output("timeline", &timeline);
         self.outputs.extend(writer.promotion().map(|token| (PROMOTION.to_owned(), token.to_string())));
@@ -315,11 +323,13 @@ impl<'a> Report<'a> {
             }
             other => other,
         };
-        let barred = self.barred.keys().filter(|_| !self.promoted).map(|region| {
+        let still_barred = if self.promoted { Vec::new() } else { self.barred.keys().collect() };
+        let barred = still_barred.into_iter().map(|region| {
             let cluster = &op.cluster;
             format!("The server in {region} may not be the writer any more; `pointsman guard {cluster} {region} --forget` allows it again")
         });
-        let retired = self.retired.filter(|_| !self.promoted).map(|id| {
+        let retired = if self.promoted { None } else { self.retired };
+        let retired = retired.map(|id| {
             format!(
                 "{} was shut down for this move, and starts only as a standby: if no other server was promoted, \
                  remove standby.signal from its data directory to start it as a primary",
@@ -406,7 +416,8 @@ impl<'a> Report<'a> {
             let node = &op.nodes[*id];
             format!("on {} ({}): {};", node.region, node.target.address, (self.unfence)(roles))
         });
-        let (who, way_back) = (who.collect::<Vec<_>>().join("; "), way_back.collect::<Vec<_>>().join(" "));
+        let who = who.collect::<Vec<_>>().join("; ");
+        let way_back = way_back.collect::<Vec<_>>().join(" ");
         Some(match op.role {
             DatabaseRole::Writer => format!(
                 "Applications are without a writer{span}: {who}.{kept} The next attempt continues from here; to give \

@@ -143,7 +143,7 @@ impl<'a, S: Server> Survey<'a, S> {
         let each =
             self.slots.iter_mut().filter_map(|slot| slot.session.as_mut().zip(slot.seen.as_mut().ok()));
         join_all(each.map(|(session, state)| async move {
-            state.profile = session.profile(task).await.unwrap_or_default()
+            state.profile = session.profile(task).await.unwrap_or_default();
         }))
         .await;
         self.publish();
@@ -179,7 +179,8 @@ impl<'a, S: Server> Survey<'a, S> {
     }
 
     fn publish(&mut self) {
-        let (task, mut absent_regions) = (self.task, BTreeSet::new());
+        let task = self.task;
+        let mut absent_regions = BTreeSet::new();
         let by_region = task.op.patroni.as_ref().is_some_and(|patroni| !patroni.spans_regions);
         absent_regions.extend(self.snapshot.leaderless.iter().map(|(id, _)| &task.op.nodes[*id].region));
         let servers = self.slots.iter().zip(&task.op.nodes).map(|(slot, node)| match &slot.seen {
@@ -254,14 +255,15 @@ impl<S: Server> Slot<S> {
     async fn open(&mut self, task: Task<'_>, id: ServerId, passive: bool, patient: bool) {
         self.passive = passive;
         if passive {
-            (self.session, self.locked) = (None, false);
+            self.session = None;
+            self.locked = false;
         }
         if passive || self.session.is_some() {
             return;
         }
         let patience = (task.call.timeout / 4).min(PATIENCE_MAX);
-        let (until, budget) =
-            (task.deadline.within(patience), if patient { patience / TRIES } else { QUICK_TRY });
+        let until = task.deadline.within(patience);
+        let budget = if patient { patience / TRIES } else { QUICK_TRY };
         // The daemon's checks stand in for the earlier tries. The call cannot succeed without its own region, so more
         // tries there delay no client.
         let node = &task.op.nodes[id];
@@ -301,7 +303,11 @@ impl<S: Server> Slot<S> {
                     }
                     return (self.seen, self.pulse) = (Ok(state), pulse);
                 }
-                Err(error) => (self.session, self.locked, self.seen) = (None, false, Err(error.failure)),
+                Err(error) => {
+                    self.session = None;
+                    self.locked = false;
+                    self.seen = Err(error.failure);
+                }
             }
             // A session that was ended says nothing about the server.
             if !is_last {

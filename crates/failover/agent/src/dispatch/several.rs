@@ -16,8 +16,10 @@ const HEAD_START: Duration = Duration::from_secs(30);
 
 impl Agents {
     pub(super) async fn dispatch_to_all(&self, call: &Call, op: &RemoteOp, deadline: Deadline) -> Outcome {
-        let (ops, (first_ended, _)) = (op.split(), watch::channel(false));
-        let (first_ended, head_start) = (&first_ended, deadline.within(HEAD_START.min(call.timeout / 4)));
+        let ops = op.split();
+        let (first_ended, _) = watch::channel(false);
+        let first_ended = &first_ended;
+        let head_start = deadline.within(HEAD_START.min(call.timeout / 4));
         let each = ops.iter().enumerate().map(|(nth, one)| async move {
             if nth > 0 {
                 let _ = head_start
@@ -37,11 +39,14 @@ impl Agents {
 fn combined(outcomes: Vec<Outcome>) -> Outcome {
     let text =
         outcomes.iter().map(|it| it.kind_and_text().1.trim_end_matches('.')).collect::<Vec<_>>().join(". ");
-    let (mut outputs, mut asked, mut retries, mut is_unknown) = (BTreeMap::new(), None, Vec::new(), false);
+    let mut outputs = BTreeMap::new();
+    let mut asked = None;
+    let mut retries = Vec::new();
+    let mut is_unknown = false;
     for outcome in outcomes {
         match outcome {
             Outcome::Applied { outputs: own, .. } => {
-                own.into_iter().for_each(|(name, value)| add(&mut outputs, name, value))
+                own.into_iter().for_each(|(name, value)| add(&mut outputs, name, value));
             }
             Outcome::Ask { hazards, .. } => asked.get_or_insert_with(Vec::new).extend(hazards),
             Outcome::Stale { .. } => return Outcome::Stale { reason: text },

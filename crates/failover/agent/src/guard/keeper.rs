@@ -88,7 +88,8 @@ impl GuardSettings {
         let mut changes = held.subscribe();
         let mut may_have_started = false;
         loop {
-            let (current, placed) = (held.borrow().clone(), placement.borrow().clone());
+            let current = held.borrow().clone();
+            let placed = placement.borrow().clone();
             let mut role = seen.borrow().role.clone();
             // MySQL starts read-only, but an operator may make it the writer again as soon as it answers.
             if matches!(role, Role::ReaderAt(_))
@@ -109,8 +110,10 @@ impl GuardSettings {
                     && current.trouble.is_none();
                 // With `BindsTo=`, systemd stops the unit in the way that its drop-in says.
                 let is_stopping = matches!(placed, Placement::Inside(_)) && supervisor.is_armed().is_none();
-                if let Some(process) =
-                    placed.process().filter(|_| current.vouches && !will_withdraw && !is_stopping)
+                if let Some(process) = placed.process()
+                    && current.vouches
+                    && !will_withdraw
+                    && !is_stopping
                 {
                     process.kill();
                 }
@@ -140,11 +143,10 @@ impl GuardSettings {
     pub async fn registration(&self) -> Result<Registration, String> {
         let found = Client::connect(&self.store).await?.all(beginning_with(&self.below())).await?;
         let mut stored = Stored::read(&found, &self.below());
-        Ok(match stored.guards.contains_key(&self.name) {
-            true => Registration::Vouches,
-            false => {
-                stored.unverified.remove(&self.name).map_or(Registration::Absent, Registration::Unverified)
-            }
+        Ok(if stored.guards.contains_key(&self.name) {
+            Registration::Vouches
+        } else {
+            stored.unverified.remove(&self.name).map_or(Registration::Absent, Registration::Unverified)
         })
     }
 

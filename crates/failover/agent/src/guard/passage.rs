@@ -192,9 +192,10 @@ impl Guards {
             )));
         }
         if stored.lacks_lease(writes) {
-            let what = match writes {
-                true => "its server runs without one, so a promotion would wrongly assume that it is stopped",
-                false => "it would stop its server if that became the writer",
+            let what = if writes {
+                "its server runs without one, so a promotion would wrongly assume that it is stopped"
+            } else {
+                "it would stop its server if that became the writer"
             };
             return Some(ReadinessFinding::stops(format!(
                 "the guard in {region} has no lease, and {what}: start it, or run `pointsman guard {cluster} {region} --forget`"
@@ -223,7 +224,8 @@ impl Shared {
     fn rests_for(&self, lease: Duration) -> Option<Duration> {
         let joined = Duration::from_millis(self.joined.load(Ordering::Acquire));
         let since = joined.max(Duration::from_millis(self.doubted.load(Ordering::Acquire)));
-        let (margin, connected) = (margin(lease), Clock.mono().0.saturating_sub(since));
+        let margin = margin(lease);
+        let connected = Clock.mono().0.saturating_sub(since);
         (!joined.is_zero()).then(|| margin.max((lease + margin).saturating_sub(connected)))
     }
 

@@ -71,7 +71,8 @@ mod tests {
 
     #[test]
     fn every_phase_of_a_rollback_is_a_reason_for_doubt() {
-        let (head, site) = (("head", "{}"), ("sites/a", r#"{"serving": true}"#));
+        let head = ("head", "{}");
+        let site = ("sites/a", r#"{"serving": true}"#);
         let table = [
             (vec![head, site], None),
             (vec![site], Some(Doubt::Empty)),

@@ -222,7 +222,8 @@ impl Renewals<'_> {
         lease: &mut Option<i64>,
         why: Option<String>,
     ) -> Result<Option<Permission>, String> {
-        let (name, vouches) = (&self.guard.name, self.held.borrow().vouches);
+        let name = &self.guard.name;
+        let vouches = self.held.borrow().vouches;
         if !vouches && !stored.guards.contains_key(name) && stored.unverified.get(name) == why.as_ref() {
             return Ok(None);
         }
@@ -241,7 +242,9 @@ impl Renewals<'_> {
             self.set_vouching(false)?;
             // A registration that is still on its way fails without its lease. Under a bar, the server may still be
             // stopping, so the lease is left to expire.
-            if let Some(id) = lease.take().filter(|_| stored.barred.is_none()) {
+            if let Some(id) = lease.take()
+                && stored.barred.is_none()
+            {
                 let _ = client.revoke(id).await;
             }
         }

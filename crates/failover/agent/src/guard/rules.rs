@@ -162,8 +162,8 @@ mod tests {
     #[test]
     fn a_guard_withdraws_from_an_unverified_server_unless_a_promotion_has_begun() {
         let outside = Placement::Unverified(None, "outside".to_owned());
-        let (barred, withdraws) =
-            (Permission::Barred("move-7".to_owned()), Stance::Withdraw(Some("outside".to_owned())));
+        let barred = Permission::Barred("move-7".to_owned());
+        let withdraws = Stance::Withdraw(Some("outside".to_owned()));
         let vouching = Held { vouches: true, ..Held::default() };
         assert_eq!(stance(&vouching, &outside, &Permission::Granted, true), withdraws);
         assert_eq!(stance(&vouching, &outside, &barred, false), withdraws);

@@ -78,7 +78,8 @@ pub(super) struct Observation {
 impl GuardedServer {
     /// Observes the server, and keeps doing so for as long as a receiver exists.
     pub(super) async fn watch(self) -> watch::Receiver<Observation> {
-        let (net, mut session) = (Net::new(), None);
+        let net = Net::new();
+        let mut session = None;
         let (report, seen) = watch::channel(self.observe(&net, &mut session, None).await);
         tokio::spawn(async move {
             while !report.is_closed() {

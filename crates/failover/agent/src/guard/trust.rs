@@ -222,7 +222,8 @@ mod tests {
 
     #[test]
     fn a_lifted_bar_stays_lifted_if_a_snapshot_replaces_a_wiped_store() {
-        let (old, wiped) = (|| Some(barred(at(50, 40), 45)), Some(doubted(at(1, 0))));
+        let old = || Some(barred(at(50, 40), 45));
+        let wiped = Some(doubted(at(1, 0)));
         let new = Some(barred(at(52, 40), 52));
         assert_eq!(verdicts(false, [old(), old(), Some(at(51, 40)), wiped, old(), new]), "bbgggb");
     }

@@ -26,7 +26,8 @@ pub(crate) async fn connect(
     mail: &Mailboxes,
     deadline: Deadline,
 ) -> Result<Box<dyn AsyncTokioStream>, Failure> {
-    let (mut contact, trust) = (Contact::new(deadline.left()), TrustFiles::default());
+    let mut contact = Contact::new(deadline.left());
+    let trust = TrustFiles::default();
     smtp::connect(&mut contact, net, &mail.server, (mail.tls, &trust), &own_name(&mail.from)).await
 }
 

@@ -87,14 +87,15 @@ async fn post(
 ) -> CallResult<Outcome> {
     let headers: HeaderMap = headers(call, &further, deadline).await?;
     let answer = post_json(net, url, headers, body, deadline).await?;
-    match answer.status.is_success() {
-        true => Ok(applied(format!(
+    if answer.status.is_success() {
+        Ok(applied(format!(
             "`{}` was notified ({} answers {})",
             op.channel,
             place(&answer.url),
             answer.status.as_u16()
-        ))),
-        false => Err(unexpected(&answer, call.attempt)),
+        )))
+    } else {
+        Err(unexpected(&answer, call.attempt))
     }
 }
 

@@ -42,7 +42,8 @@ pub(crate) async fn pause(net: &Net, agents: &[PlannedAgent], token: Token, unti
 /// agent that misses it has its deadline.
 pub(crate) fn resume(net: &Net, agents: &[PlannedAgent], token: Token) {
     for agent in agents {
-        let (net, agent) = (net.clone(), agent.clone());
+        let net = net.clone();
+        let agent = agent.clone();
         tokio::spawn(async move {
             ask(&net, &agent, PoolerOrder::Resume(token), Clock.deadline(PAUSE_WAIT)).await
         });

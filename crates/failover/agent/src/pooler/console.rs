@@ -93,7 +93,8 @@ impl Console {
         if !setting("admin_users").split(',').any(|admin| admin.trim() == user) {
             return Err(format!("add `{user}` to PgBouncer's `admin_users`"));
         }
-        let (known, pools) = (self.run("SHOW DATABASES").await?, self.run("SHOW POOLS").await?);
+        let known = self.run("SHOW DATABASES").await?;
+        let pools = self.run("SHOW POOLS").await?;
         let mut hosts = Vec::new();
         for name in databases {
             let database = known.iter().find(|row| cell(row, "name") == name);
@@ -133,7 +134,7 @@ impl Console {
 fn host_name(host: &str) -> Option<Name> {
     let is_name =
         !host.is_empty() && !host.contains(['/', '@', ',']) && host.parse::<std::net::IpAddr>().is_err();
-    Name::parse(host).ok().filter(|_| is_name)
+    if is_name { Name::parse(host).ok() } else { None }
 }
 
 fn cell<'a>(row: &'a SimpleQueryRow, column: &str) -> &'a str {

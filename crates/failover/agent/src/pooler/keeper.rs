@@ -137,13 +137,15 @@ impl Keeper {
     /// Further sessions, if they could reach another process than this one has.
     async fn sample_port(&self, first: &Console) -> Result<Vec<Console>, String> {
         let may_be_shared = self.pgbouncer.socket.is_none() && first.reuses_port().await?;
-        try_join_all((0..SAMPLED_SESSIONS).filter(|_| may_be_shared).map(|_| self.console())).await
+        let sessions = if may_be_shared { SAMPLED_SESSIONS } else { 0 };
+        try_join_all((0..sessions).map(|_| self.console())).await
     }
 
     /// Also returns the databases that are not paused.
     async fn inspect(&self) -> Result<(Upstream, Vec<String>), String> {
         let console = self.console().await?;
-        let (lookup, paused) = (console.inspect(&self.pgbouncer).await?, console.paused().await?);
+        let lookup = console.inspect(&self.pgbouncer).await?;
+        let paused = console.paused().await?;
         let others = self.sample_port(&console).await?;
         if !others.is_empty() && console.sessions(&self.pgbouncer.user).await? <= others.len() {
             return Err("several processes share its port (`so_reuseport`): set the agent's `address` to the Unix socket of one".to_owned());

@@ -37,7 +37,8 @@ impl Upstream {
     pub async fn observe(Lookup { hosts, resolv_conf, cached_for }: Lookup) -> Result<Self, String> {
         let text = std::fs::read_to_string(&resolv_conf)
             .map_err(|why| format!("cannot read {resolv_conf}: {why}"))?;
-        let (mut questions, resolvers) = (Vec::new(), dns::resolvers(&text));
+        let mut questions = Vec::new();
+        let resolvers = dns::resolvers(&text);
         let wait = if resolvers.len() == 1 { ONLY_ANSWER_WAIT } else { ANSWER_WAIT };
         for resolver in resolvers {
             for host in &hosts {
@@ -88,7 +89,8 @@ impl Upstream {
 async fn addresses(resolver: SocketAddr, host: &Name, wait: Duration) -> Option<(Addresses, u32)> {
     let deadline = Clock.deadline(wait);
     let types = [RecordType::A, RecordType::AAAA];
-    let (mut found, mut ttl) = (Addresses::new(), 0);
+    let mut found = Addresses::new();
+    let mut ttl = 0;
     for answer in join_all(types.map(|rtype| dns::ask_server(resolver, host, rtype, true, deadline))).await {
         let message = answer.ok().filter(|message| message.rcode() == Rcode::NOERROR)?;
         ttl = ttl.max(message.sections[0].iter().map(|it| it.ttl).min().unwrap_or_default());

@@ -159,7 +159,8 @@ mod tests {
     fn a_stage_happens_once_whatever_becomes_of_calls_and_answers() {
         let unknown = || Outcome::Unknown { reason: "?".to_owned(), shut: None };
         let now = Timestamp::UNIX_EPOCH + Duration::from_secs(100);
-        let (over, later) = (now - Duration::from_secs(1), now + Duration::from_secs(1));
+        let over = now - Duration::from_secs(1);
+        let later = now + Duration::from_secs(1);
         // The ledger's entry and whether the stage is running → the decisions for a call with an older, the same and a
         // newer token, and for a check with a newer token.
         let table = [
@@ -188,7 +189,8 @@ mod tests {
         let first = entry(State::Ended(applied()));
         CallLog::open(&directory).unwrap().write(&first).unwrap();
         let again = CallLog::open(&directory).unwrap();
-        let (known, other) = (again.read(&first.key).unwrap(), again.read("move-7-abcd/thaw").unwrap());
+        let known = again.read(&first.key).unwrap();
+        let other = again.read("move-7-abcd/thaw").unwrap();
         fs::remove_dir_all(&directory).unwrap();
         assert_eq!((known, other), (Some(first), None));
     }

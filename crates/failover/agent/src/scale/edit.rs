@@ -68,7 +68,8 @@ pub(super) struct Edit {
 impl Edit {
     /// Makes an object allow no fewer than `pods`.
     pub fn raise(kind: Kind, object: &Value, pods: u32) -> Self {
-        let (value, pods) = (|field: &str| object["spec"][field].as_u64(), u64::from(pods));
+        let value = |field: &str| object["spec"][field].as_u64();
+        let pods = u64::from(pods);
         let low = bounds(kind).iter().filter(|(field, default)| value(field).unwrap_or(*default) < pods);
         let wanted = low.map(|(field, _)| (*field, Some(pods))).chain(value(IDLE).map(|_| (IDLE, None)));
         let changes = wanted.map(|(field, to)| (field.to_owned(), Change { from: value(field), to }));
@@ -127,7 +128,7 @@ impl Edit {
         match &self.annotation {
             Annotation::Keep => {}
             Annotation::Write(record) => {
-                metadata["annotations"] = json!({ANNOTATION: json!(record).to_string()})
+                metadata["annotations"] = json!({ANNOTATION: json!(record).to_string()});
             }
             Annotation::Remove => metadata["annotations"] = json!({ANNOTATION: null}),
         }

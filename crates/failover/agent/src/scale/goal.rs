@@ -31,7 +31,8 @@ pub(super) struct Scaler {
 
 impl Scaler {
     pub fn read(kind: Kind, object: &Value) -> Self {
-        let (metadata, spec) = (&object["metadata"], &object["spec"]);
+        let metadata = &object["metadata"];
+        let spec = &object["spec"];
         let mut owners = metadata["ownerReferences"].as_array().into_iter().flatten();
         let maximum = spec["maxReplicas"].as_u64().or(spec["maxReplicaCount"].as_u64());
         Self {
@@ -40,15 +41,16 @@ impl Scaler {
             is_derived: owners.any(|owner| owner["kind"] == "ScaledObject"),
             has_record: super::edit::has_record(object),
             maximum: maximum.and_then(|it| u32::try_from(it).ok()),
-            pause: pause(&metadata["annotations"]).filter(|_| kind == Kind::ScaledObject),
+            pause: if kind == Kind::ScaledObject { pause(&metadata["annotations"]) } else { None },
         }
     }
 
     /// Why a higher minimum would have no effect.
     fn obstacle(&self) -> Option<Obstacle> {
-        match self.is_derived {
-            true => Some(Obstacle::NoAccess("its ScaledObject cannot be read".to_owned())),
-            false => self.pause.map(Obstacle::Paused),
+        if self.is_derived {
+            Some(Obstacle::NoAccess("its ScaledObject cannot be read".to_owned()))
+        } else {
+            self.pause.map(Obstacle::Paused)
         }
     }
 }
@@ -84,7 +86,7 @@ pub(super) fn goals(
     for (workload, full) in named {
         let scaler = by_target.get(&Ok(workload));
         let obstacle = scaler.and_then(|it| it.obstacle());
-        let scaler = scaler.filter(|_| obstacle.is_none()).map(|it| it.resource.clone());
+        let scaler = if obstacle.is_none() { scaler.map(|it| it.resource.clone()) } else { None };
         notes.extend(obstacle.map(|why| Note::Unprotected(workload.clone(), why)));
         goals.push(Goal { workload: workload.clone(), pods: part(*full), scaler });
     }
@@ -126,7 +128,8 @@ mod tests {
 
     /// The pods and the scaler of each goal. `named`: the entry of `deployment/web` in `replicas`.
     fn plan(named: Option<u32>, percent: u32, scalers: &[Scaler]) -> (Vec<(u32, Option<Kind>)>, Vec<Note>) {
-        let (named, mut notes) = (named.map(|pods| (web(), pods)).into_iter().collect(), Vec::new());
+        let named = named.map(|pods| (web(), pods)).into_iter().collect();
+        let mut notes = Vec::new();
         let goals = goals(&named, percent, scalers, &mut notes);
         (goals.into_iter().map(|goal| (goal.pods, goal.scaler.map(|it| it.kind))).collect(), notes)
     }

@@ -30,9 +30,11 @@ pub(super) async fn perform(
     deadline: Deadline,
 ) -> Outcome {
     let mode = if call.act == Act::Apply { Mode::Apply } else { Mode::DryRun };
-    let (began, mut report) = (call.began.unwrap_or_else(|| Clock.now().wall), Report::default());
+    let began = call.began.unwrap_or_else(|| Clock.now().wall);
+    let mut report = Report::default();
     let performed = async {
-        let (namespace, named) = (Namespace::open(net, wanted, mode, deadline).await?, named(wanted)?);
+        let namespace = Namespace::open(net, wanted, mode, deadline).await?;
+        let named = named(wanted)?;
         if wanted.restore {
             restore::restore(&namespace, &named, began, &mut report).await?;
             return match (report.changes.is_empty(), mode) {
@@ -74,11 +76,12 @@ pub(super) async fn ready(
 ) -> Vec<ReadinessFinding> {
     let mut report = Report::default();
     let tried = async {
-        let (namespace, named) =
-            (Namespace::open(net, wanted, Mode::DryRun, deadline).await?, named(wanted)?);
-        match wanted.restore {
-            true => restore::restore(&namespace, &named, Clock.now().wall, &mut report).await,
-            false => raise::raise(&namespace, &named, op.percent, &mut report).await.map(drop),
+        let namespace = Namespace::open(net, wanted, Mode::DryRun, deadline).await?;
+        let named = named(wanted)?;
+        if wanted.restore {
+            restore::restore(&namespace, &named, Clock.now().wall, &mut report).await
+        } else {
+            raise::raise(&namespace, &named, op.percent, &mut report).await.map(drop)
         }
     };
     let failure =

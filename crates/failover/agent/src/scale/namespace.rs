@@ -141,7 +141,9 @@ impl<'n> Namespace<'n> {
         decide: &(dyn Fn(&Value) -> Edit + Sync),
         report: &mut Report,
     ) -> Result<(), ApiError> {
-        let (path, is_dry, mut conflicts) = (self.path(resource, part), self.mode == Mode::DryRun, 0);
+        let path = self.path(resource, part);
+        let is_dry = self.mode == Mode::DryRun;
+        let mut conflicts = 0;
         loop {
             // The scale of a Rollout without `replicas` can be patched, but not read.
             let object = self.read(resource).await?;

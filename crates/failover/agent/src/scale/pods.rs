@@ -15,7 +15,8 @@ pub(super) struct Available {
 
 impl Available {
     pub fn of(workload: &Value) -> Self {
-        let (status, canary) = (&workload["status"], &workload["spec"]["strategy"]["canary"]);
+        let status = &workload["status"];
+        let canary = &workload["spec"]["strategy"]["canary"];
         // A Rollout has the number in a string.
         let observed = &status["observedGeneration"];
         let observed = observed.as_u64().or_else(|| observed.as_str()?.parse().ok());
@@ -23,7 +24,8 @@ impl Available {
             && canary["dynamicStableScale"] != true
             && status["stableRS"] != status["currentPodHash"];
         let stable = workload["metadata"]["name"].as_str().zip(status["stableRS"].as_str());
-        let stable_set = stable.filter(|_| has_extra_pods).map(|(name, hash)| format!("{name}-{hash}"));
+        let stable_set =
+            if has_extra_pods { stable.map(|(name, hash)| format!("{name}-{hash}")) } else { None };
         let count = |field: &str| status[field].as_u64().unwrap_or(0);
         let extra = if stable_set.is_some() { count("updatedReplicas") } else { 0 };
         Self {

@@ -31,7 +31,8 @@ pub(super) async fn raise(
     report: &mut Report,
 ) -> CallResult<Vec<Goal>> {
     let scalers = namespace.scalers(report).await?;
-    let (mut raised, mut result) = (Vec::new(), Ok(()));
+    let mut raised = Vec::new();
+    let mut result = Ok(());
     for goal in goals(named, percent, &scalers, &mut report.notes) {
         match raise_one(namespace, goal, !named.is_empty(), report).await {
             Ok(goal) => raised.extend(goal),
@@ -55,7 +56,8 @@ async fn raise_one(
     is_named: bool,
     report: &mut Report,
 ) -> CallResult<Option<Goal>> {
-    let (workload, pods) = (goal.workload.clone(), goal.pods);
+    let workload = goal.workload.clone();
+    let pods = goal.pods;
     let note = 'left_out: {
         let object = match namespace.read(&workload).await {
             Ok(object) => object,

@@ -60,7 +60,10 @@ impl Resource {
 
     /// Reads a name such as `deployment/web`.
     pub fn workload(text: &str) -> Option<Self> {
-        let (kind, name) = text.split_once('/').filter(|_| pointsman_config::is_workload(text))?;
+        let (kind, name) = text.split_once('/')?;
+        if !pointsman_config::is_workload(text) {
+            return None;
+        }
         let kind = Kind::WORKLOADS.into_iter().find(|it| it.as_str() == kind)?;
         Some(Self { kind, name: name.to_owned() })
     }

@@ -72,7 +72,7 @@ async fn restore_one(
         Ok(()) => {}
         Err(why) if why.is(StatusCode::NOT_FOUND) => report.notes.push(Note::Missing(resource.clone())),
         Err(why) => {
-            report.notes.push(Note::LeftOut(resource.clone(), namespace.tolerate(resource, &why).await?))
+            report.notes.push(Note::LeftOut(resource.clone(), namespace.tolerate(resource, &why).await?));
         }
     }
     Ok(())

@@ -75,7 +75,8 @@ fn is_contained(standby: &ReportedState, writer: &ReportedState) -> bool {
 /// The change that makes a standby follow the writer, if it needs one and has no log of its own.
 pub fn repointing(snapshot: &Snapshot, id: ServerId, writer: ServerId) -> Option<ProviderChange> {
     let declared = |at: ServerId| snapshot.declarations.get(at)?.as_ref().ok();
-    let (own, name) = (declared(id)?, &declared(writer)?.name);
+    let own = declared(id)?;
+    let name = &declared(writer)?.name;
     let is_needed = !own.is_primary() && (own.primary != *name || own.source != *name);
     (is_needed && is_contained(snapshot.state(id)?, snapshot.state(writer)?))
         .then(|| ProviderChange::Rejoin(name.clone()))

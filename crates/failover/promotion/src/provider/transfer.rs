@@ -162,7 +162,7 @@ impl<'a> Transfer<'a> {
         let declared = (0..case.op().nodes.len()).filter_map(|at| Some((at, case.declaration(at)?)));
         let demoted = declared.filter(|(_, it)| !it.is_primary());
         // Any other region's token is from an earlier move.
-        let fence = state.record.as_ref().filter(|_| has_own_fence(case, state));
+        let fence = if has_own_fence(case, state) { state.record.as_ref() } else { None };
         let demoted = demoted.filter(|(at, _)| fence.is_none_or(|fence| fence.region == case.region(*at)));
         let mut tokens = demoted.filter_map(|(at, it)| Some((at, it.token.as_ref()?)));
         let has_demoted = has_demoted(case);
@@ -190,16 +190,18 @@ impl<'a> Transfer<'a> {
         let why =
             format!("{} has issued no demotion token for the log that {} has", fence.region, case.name(id));
         let old = case.op().nodes.iter().position(|node| node.region == fence.region);
-        match has_demoted || old.and_then(|old| case.declaration(old)).is_some_and(|old| !old.is_primary()) {
-            true => Self::awaited(case, why),
-            false => Ok(Self::Escalated(why)),
+        if has_demoted || old.and_then(|old| case.declaration(old)).is_some_and(|old| !old.is_primary()) {
+            Self::awaited(case, why)
+        } else {
+            Ok(Self::Escalated(why))
         }
     }
 
     fn awaited(case: Case<'_>, why: String) -> Result<Self, AttemptVerdict> {
-        match case.request.patient && case.needs_approval(&[Hazard::WithoutDemotion]) {
-            true => Err(wait(why)),
-            false => Ok(Self::Escalated(why)),
+        if case.request.patient && case.needs_approval(&[Hazard::WithoutDemotion]) {
+            Err(wait(why))
+        } else {
+            Ok(Self::Escalated(why))
         }
     }
 

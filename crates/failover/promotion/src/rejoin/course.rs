@@ -175,7 +175,8 @@ mod tests {
 
     #[test]
     fn a_step_that_waits_drops_the_later_steps_and_does_not_prolong_the_wait() {
-        let (mut course, why) = (Course::new(9), || "locked".to_owned());
+        let mut course = Course::new(9);
+        let why = || "locked".to_owned();
         for (now, expected) in [(0, Action::Pause(why())), (60, Action::GiveUp(why()))] {
             course.observed(Turn::Steps(vec!["lock", "stop"]), at(now));
             assert_eq!(course.advance(), Action::Perform("lock"));

@@ -68,7 +68,8 @@ pub fn assess(
     };
     match next {
         Next::CatchUp => {
-            let (progress, goal) = (replayed(id), *goal.get_or_insert(replayed(writer)));
+            let progress = replayed(id);
+            let goal = *goal.get_or_insert(replayed(writer));
             if progress >= goal || facts.is_delayed {
                 return Turn::Done;
             }

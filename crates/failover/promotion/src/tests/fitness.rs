@@ -49,7 +49,8 @@ fn a_failover_lowers_durability_only_with_an_approval_or_the_key() {
 #[test]
 fn only_an_obstacle_on_the_candidate_makes_a_failover_ask() {
     let with = |defect: Defect| ReportedState { defects: vec![defect], ..wal(WriteRole::Standby, 1, 100) };
-    let (unfit, advice) = (Defect::unfit("a", String::new()), Defect::new(Concern::Readiness, String::new()));
+    let unfit = Defect::unfit("a", String::new());
+    let advice = Defect::new(Concern::Readiness, String::new());
     let op = seen("abc", 1, 100, 1);
     plan(assess(&snapshot([None, Some(with(advice.clone())), Some(with(unfit.clone()))]), &request(&op)));
     let asked = hazards(assess(&snapshot([None, Some(with(unfit)), Some(with(advice))]), &request(&op)));
@@ -64,7 +65,8 @@ fn a_standby_that_does_not_arrive_is_given_up_only_with_the_key() {
             ReportedState { profile: waiting_for("a", true).profile, ..wal(WriteRole::Writer, 2, 100) };
         let mut promoted = recorded(promoted, RejoinStage::Writer, (KEY, "b"), 1, 1);
         let record = promoted.record.as_mut().unwrap();
-        (record.notes.awaits_standby, record.since) = (true, at(0));
+        record.notes.awaits_standby = true;
+        record.since = at(0);
         let snapshot = Snapshot { at: at(seconds), ..snapshot([None, Some(promoted)]) };
         awaited_standby(&snapshot, &request(&op)).is_some()
     };

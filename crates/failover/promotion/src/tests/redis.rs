@@ -23,7 +23,8 @@ fn step(
     approval: Approval<'_>,
     policy: LostCommits,
 ) -> Result<Next, AttemptVerdict> {
-    let (op, [first, second, third]) = (op("bbca"), servers);
+    let op = op("bbca");
+    let [first, second, third] = servers;
     let servers = snapshot([first, second, third, promoted(WriteRole::Writer, "a", 5)].map(Some));
     next(&servers, &Request { approval, ..request(&op) }, known, policy).map(|(_, next)| next)
 }
@@ -40,7 +41,8 @@ fn data_is_discarded_only_if_it_is_frozen_approved_and_saved_as_it_is_now() {
         let (offsets, lost) = [("old:100", Some(0)), ("old:130", Some(30)), ("other:7", None)][pick(3)];
         let own = server([WriteRole::Fenced, WriteRole::Standby][pick(2)], offsets);
         let saved = [(1, own.log.clone()), (0, other().log), (0, own.log.clone())][pick(3)].clone();
-        let (approval, policy) = (approvals[pick(3)], [LostCommits::Ask, LostCommits::Save][pick(2)]);
+        let approval = approvals[pick(3)];
+        let policy = [LostCommits::Ask, LostCommits::Save][pick(2)];
         let known = Known {
             sources: &[None, Some(3), None, None],
             saved: std::slice::from_ref(&saved),
@@ -91,8 +93,10 @@ fn no_replica_loses_its_data_by_the_resynchronisation_of_its_source() {
 
 #[test]
 fn sentinels_monitor_only_the_undisputed_writer() {
-    let (op, later) = (op("bba"), DatabaseOp { promoted: Some(token(6)), ..op("bba") });
-    let (writer, standby) = (|region, n| Some(promoted(WriteRole::Writer, region, n)), WriteRole::Standby);
+    let later = DatabaseOp { promoted: Some(token(6)), ..op("bba") };
+    let op = op("bba");
+    let writer = |region, n| Some(promoted(WriteRole::Writer, region, n));
+    let standby = WriteRole::Standby;
     // The servers → the master, and whether b's Sentinels stop while b is unfenced, and once it is fenced.
     let cases = vec![
         (&op, [None, None, writer("a", 5)], (Some(2), true, true)),
@@ -117,13 +121,15 @@ fn a_planned_move_needs_sentinels_that_answer_and_agree() {
     let options =
         SentinelOptions { quorum: 2, down_after: second, failover_timeout: second, parallel_syncs: 1 };
     let watch = |change: fn(&mut Watch)| {
-        let (address, run_id) = ("192.0.2.1:1".to_owned(), "run".to_owned());
+        let address = "192.0.2.1:1".to_owned();
+        let run_id = "run".to_owned();
         let mut watch =
             Watch { address, run_id, is_down: false, is_failing_over: false, has_scripts: false, options };
         change(&mut watch);
         Ok(Some(watch))
     };
-    let (stops, address) = (Some(Concern::Handover), HostPort { host: "db".to_owned(), port: 1 });
+    let stops = Some(Concern::Handover);
+    let address = HostPort { host: "db".to_owned(), port: 1 };
     // What a Sentinel reports → the concern on the writer, and on a standby.
     for (watch, expected) in [
         (watch(|_| {}), [None, None]),

@@ -13,7 +13,8 @@ fn writer(promotion: u64) -> ReportedState {
 
 #[test]
 fn only_the_undisputed_writer_is_followed_and_no_writer_is_touched() {
-    let (op, later) = (op("abc"), DatabaseOp { promoted: Some(token(6)), ..op("abc") });
+    let later = DatabaseOp { promoted: Some(token(6)), ..op("abc") };
+    let op = op("abc");
     let fenced = || Some(wal(WriteRole::Fenced, 1, FORK));
     let of = |op: &DatabaseOp, servers| source(&snapshot::<3>(servers), &request(op), 0);
     assert_eq!(of(&op, [fenced(), Some(writer(5)), None]), Ok(1));
@@ -119,13 +120,12 @@ fn data_is_replaced_only_if_it_is_frozen_and_its_commits_are_saved_and_approved(
     for case in 0..4 * 5 * 3 * 2 * 2 * 2 * 2 * 2 {
         let mut rest = case;
         let mut pick = |choices: usize| (rest % choices, rest /= choices).0;
-        let (lineage, end) = (lineages[pick(4)], [FORK - 1, FORK, FORK + 1][pick(3)]);
+        let lineage = lineages[pick(4)];
+        let end = [FORK - 1, FORK, FORK + 1][pick(3)];
         let counted = [None, count(0, true), count(0, false), count(2, true), count(3, true)][pick(5)];
         let comparison = Comparison { lineage, counted, is_detached: pick(2) == 0, can_rewind: pick(2) == 0 };
-        let (role, policy) = (
-            [WriteRole::Fenced, WriteRole::Standby][pick(2)],
-            [LostCommits::Ask, LostCommits::Save][pick(2)],
-        );
+        let role = [WriteRole::Fenced, WriteRole::Standby][pick(2)];
+        let policy = [LostCommits::Ask, LostCommits::Save][pick(2)];
         let approval = [Approval::None, Approval::Hazards(&approved)][pick(2)];
         let servers = snapshot([Some(wal(role, 1, end)), Some(writer(5))]);
         let next = method(&servers, &Request { approval, ..request(&op) }, (0, 1), comparison, policy);

@@ -29,7 +29,8 @@ fn promoted(writer: ReportedState, times: u32) -> ReportedState {
 
 /// The step with `lost_commits: save`. A copy is named by its count.
 fn step(own: ReportedState, writer: ReportedState, trial: Trial) -> String {
-    let (op, replication) = (op("ab"), Replication { trial, is_detached: true });
+    let op = op("ab");
+    let replication = Replication { trial, is_detached: true };
     match next(&snapshot([Some(own), Some(writer)]), &request(&op), (0, 1), replication, LostCommits::Save) {
         Ok(Next::Replace(plan)) => {
             format!("{}{}", plan.lost.transactions, if plan.lost.exact { "" } else { "+" })
@@ -86,7 +87,8 @@ fn mysql_gets_a_copy_for_an_errant_transaction_even_while_it_follows() {
 
 #[test]
 fn a_repoint_that_fails_for_good_leads_to_a_copy() {
-    let (own, writer) = (gtids(WriteRole::Standby, "1", "0-2-5"), gtids(WriteRole::Writer, "2", "0-2-9"));
+    let own = gtids(WriteRole::Standby, "1", "0-2-5");
+    let writer = gtids(WriteRole::Writer, "2", "0-2-9");
     let stalled = ReportedState { stalled: Some("stopped".to_owned()), ..following(own, &writer) };
     let steps = [Trial::NotMade, Trial::Running, Trial::Refused, Trial::Conflicts, Trial::RefusedEarlier]
         .map(|trial| step(stalled.clone(), writer.clone(), trial));
@@ -95,7 +97,8 @@ fn a_repoint_that_fails_for_good_leads_to_a_copy() {
 
 #[test]
 fn data_is_replaced_only_if_it_is_detached_saved_and_approved() {
-    let (op, approved) = (op("ab"), [Hazard::Discards { server: "db0:1".to_owned(), commits: Some(2) }]);
+    let op = op("ab");
+    let approved = [Hazard::Discards { server: "db0:1".to_owned(), commits: Some(2) }];
     let of = |own, is_detached, approval| {
         let servers =
             [gtids(WriteRole::Fenced, "1", own), gtids(WriteRole::Writer, "2", "0-1-5,0-2-9")].map(Some);

@@ -20,7 +20,8 @@ fn named(name: &str, state: ReportedState) -> ReportedState {
 }
 
 fn following(sender: &str, standby: ReportedState) -> ReportedState {
-    let (from, timeout) = (Some(sender.to_owned()), Duration::from_secs(60));
+    let from = Some(sender.to_owned());
+    let timeout = Duration::from_secs(60);
     let stream = Stream { from, position: None, silent_for: None, active: true, timeout, setting: "" };
     ReportedState { stream: Some(stream), ..standby }
 }
@@ -50,8 +51,8 @@ fn the_writer_is_not_fenced_for_a_standby_of_a_rival_with_the_same_timeline() {
 #[test]
 fn a_demoted_rival_with_a_later_promotion_is_asked_about() {
     let verdict = |rival: ReportedState| {
-        let (writer, standby) =
-            (named("a", wal(WriteRole::Writer, 2, 90)), following("a", wal(WriteRole::Standby, 2, 90)));
+        let writer = named("a", wal(WriteRole::Writer, 2, 90));
+        let standby = following("a", wal(WriteRole::Standby, 2, 90));
         let rival = recorded(rival, RejoinStage::Writer, (EARLIER, "c"), 5, 5);
         assess(&snapshot([Some(writer), Some(standby), Some(rival)]), &request(&op("abc")))
     };

@@ -112,7 +112,7 @@ impl Reader<'_> {
         let config = self.config;
         let cluster = self.named(name, "cluster", "clusters", &config.clusters, |alias| alias.cluster)?;
         let direct = config.clusters.id(&name.value).is_some();
-        let alias = config.aliases.get(&name.value).filter(|_| !direct);
+        let alias = if direct { None } else { config.aliases.get(&name.value) };
         Some((cluster, alias.and_then(|alias| alias.region)))
     }
 

@@ -78,13 +78,15 @@ impl Engine {
             .filter(|open| never(open).is_some())
             .map(|open| open.execution.clone())
             .collect();
-        let (inherited, armed) = (self.inherited, self.disarmed.is_none());
+        let inherited = self.inherited;
+        let armed = self.disarmed.is_none();
         let mut context = Context { now: mono, epoch: self.epoch, inherited, plan, open, armed, rng };
         let (records_max, octets_max) = self.batch_max;
         let mut octets: usize = batch.iter().map(|(_, _, record)| octets_of(record, octets_max)).sum();
         // Records that do not fit are computed again for the next batch.
         let mut fitting = |batch: &[(_, _, Record)], records: Vec<Record>| {
-            let (room, mut is_first) = (records_max.saturating_sub(batch.len()), batch.is_empty());
+            let room = records_max.saturating_sub(batch.len());
+            let mut is_first = batch.is_empty();
             let fits = |record: &Record| {
                 octets = octets.saturating_add(octets_of(record, octets_max));
                 std::mem::take(&mut is_first) || octets <= octets_max
@@ -272,7 +274,8 @@ impl Engine {
         at: Timestamp,
     ) {
         let mut ordered = BTreeSet::new();
-        let (mut later, mut octets) = (VecDeque::new(), 0);
+        let mut later = VecDeque::new();
+        let mut octets = 0;
         while let Some((receipt, record)) = self.asked.pop_front() {
             let about = whole(&record);
             let waits = about.as_ref().is_some_and(|about| ordered.contains(about))

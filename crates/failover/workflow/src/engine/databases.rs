@@ -141,7 +141,8 @@ impl Engine {
 
     /// When an obligation that restores a fence is due; `None` if it is another obligation.
     pub(super) fn restoring_due(&self, owed: &Owed) -> Option<Due> {
-        let (cluster, promotion) = (restores_in(owed)?, owed.fence()?.promotion);
+        let cluster = restores_in(owed)?;
+        let promotion = owed.fence()?.promotion;
         let is_last = self.last_promotion(cluster).is_none_or(|last| last.token == promotion);
         Some(match self.restorable.get(cluster) {
             // The servers have not been probed since this engine started.

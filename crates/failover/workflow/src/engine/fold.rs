@@ -22,7 +22,7 @@ impl Engine {
 
     /// Applies one durable record. `open` is false if the thread that the record opened was closed later.
     pub(super) fn fold(&mut self, stamp: Stamp, record: Record, open: bool, now: Mono) -> Result<(), String> {
-        if let Some((owed, of)) = record.owed().filter(|_| open) {
+        if open && let Some((owed, of)) = record.owed() {
             let (execution, stage) = match of {
                 Subject::Stage { execution, stage } => (execution.clone(), stage.clone()),
                 Subject::Obligation(id) => match self.obligations.get(id) {

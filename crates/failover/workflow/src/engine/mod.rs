@@ -234,7 +234,8 @@ impl Engine {
             && let Some(ran) =
                 self.ran(&plan.workflow, &plan.health_key(region)).filter(|ran| ran >= generation)
         {
-            let (workflow, region) = (plan.workflow, region.clone());
+            let workflow = plan.workflow;
+            let region = region.clone();
             return Err(Refusal::AlreadyRan { workflow, region, generation: ran });
         }
         if let Err(refusal) = self.admits(&plan, gate) {
@@ -273,7 +274,7 @@ impl Engine {
     /// # Errors
     /// The refusal that a start of this plan would get.
     pub fn admits(&self, plan: &Plan, gate: &Gate) -> Result<(), Refusal> {
-        let disarmed = || self.disarmed.clone().filter(|_| plan.clusters().next().is_some());
+        let disarmed = || if plan.clusters().next().is_some() { self.disarmed.clone() } else { None };
         match self.closed(gate).or_else(disarmed) {
             Some(why) => Err(Refusal::Closed(why)),
             None => self.free(plan),
@@ -311,7 +312,8 @@ impl Engine {
             && stage.awaits(intent).is_none()
             && stage.in_flight.take_given_up(intent)
         {
-            let (execution, stage) = (call.execution.clone(), call.stage.clone());
+            let execution = call.execution.clone();
+            let stage = call.stage.clone();
             let of = Subject::Stage { execution, stage };
             let all = std::iter::once(*owed).chain(also_owed);
             self.late.extend(all.map(|owed| Owes { of: of.clone(), owed }));
@@ -387,7 +389,8 @@ impl Engine {
         self.unclaimed(claimed(plan, None))?;
         for region in plan.uses() {
             if let Some(open) = self.quarantine(region, |cluster, users| plan.uses_database(cluster, users)) {
-                let (region, what) = (region.to_owned(), open.owed.what.clone());
+                let region = region.to_owned();
+                let what = open.owed.what.clone();
                 return Err(Refusal::Owes { region, what, obligation: open.id });
             }
         }

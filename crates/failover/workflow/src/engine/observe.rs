@@ -66,9 +66,10 @@ impl Engine {
     /// Watches an execution for exactly as long as it is ending or waits for an operator.
     pub(super) fn watch(&mut self, number: u64) {
         let wants = |execution: &Execution| execution.ending.is_some() || execution.waits_for_operator();
-        match self.executions.get(&number).is_some_and(wants) {
-            true => self.watched.insert(number),
-            false => self.watched.remove(&number),
+        if self.executions.get(&number).is_some_and(wants) {
+            self.watched.insert(number)
+        } else {
+            self.watched.remove(&number)
         };
         let own = self.obligations.values_mut().filter(|open| open.execution.number() == Some(number));
         own.for_each(|open| open.evaluate_at = Mono::default());
@@ -129,8 +130,10 @@ impl Engine {
         let deferred =
             view.stages.iter().any(|stage| stage.name == open.stage && stage.state == StageState::Deferred);
         let moved = view.moves.iter().find(|each| each.what == Moved::Database(cluster.to_owned()))?;
-        let to =
-            moved.to.first().filter(|_| deferred && moved.done.is_none() && moved.promotion.is_none())?;
+        let to = moved.to.first()?;
+        if !deferred || moved.done.is_some() || moved.promotion.is_some() {
+            return None;
+        }
         Some(Left { over: true, may_have_moved: true, to: Some(to.clone()) })
     }
 }

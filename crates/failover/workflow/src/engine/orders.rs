@@ -57,9 +57,11 @@ impl Engine {
     /// Whether an approval must wait for the end of an automatic retry. No release reads a journal that has it earlier.
     pub(super) fn awaits_retry(&self, order: &ExecutionOrder) -> bool {
         let Subject::Stage { execution, stage } = &order.of else { return false };
-        let execution = self
-            .open_execution(execution)
-            .filter(|_| order.what == OrderVerb::Approve && self.held.is_none());
+        let execution = if order.what == OrderVerb::Approve && self.held.is_none() {
+            self.open_execution(execution)
+        } else {
+            None
+        };
         execution.is_some_and(|it| it.position(stage).is_some_and(|at| it.is_retrying(&it.stages[at])))
     }
 

@@ -97,7 +97,10 @@ impl Execution {
 
     /// The order that cancels a withdrawn execution, once no call can change anything.
     pub(crate) fn withdrawal_record(&self) -> Option<Record> {
-        let why = self.withdrawn.as_ref().filter(|_| self.is_provisional())?;
+        let why = self.withdrawn.as_ref()?;
+        if !self.is_provisional() {
+            return None;
+        }
         let by = By::daemon(&self.describe_early_end(why));
         let order = ExecutionOrder { of: Subject::Execution(self.id.clone()), what: OrderVerb::Cancel, by };
         (!self.moving_stages().any(Stage::is_open) && self.may(&order.of, order.what).is_ok())

@@ -20,7 +20,8 @@ impl Engine {
 
     /// Why the engine does not continue with a plan.
     pub(super) fn holds(&self, plan: &Plan) -> Option<&str> {
-        self.held().or(self.disarmed.as_deref().filter(|_| plan.clusters().next().is_some()))
+        let disarmed = if plan.clusters().next().is_some() { self.disarmed.as_deref() } else { None };
+        self.held().or(disarmed)
     }
 
     fn view(&self, execution: &Execution, now: Now) -> ExecutionView {

@@ -42,7 +42,7 @@ impl Engine {
         if let Some(why) = self.closed(gate).or_else(|| self.disarmed.clone()) {
             return Err(Refusal::Closed(why));
         }
-        self.unclaimed(claimed(&plan, Some(&returned).filter(|_| self.parallel_returns)))?;
+        self.unclaimed(claimed(&plan, self.parallel_returns.then_some(&returned)))?;
         // The promotion may be waiting for this very standby. The rejoin itself tests that the writer can commit.
         if !self.awaits_standbys(&returned.cluster) {
             self.unclaimed([Claimed::Cluster(returned.cluster.clone())])?;
@@ -87,12 +87,11 @@ impl Engine {
         for execution in self.executions.values_mut() {
             let is_earlier =
                 |it: &Return| it.cluster == cluster && Some(it.promotion) < promotion.execution.number();
-            let followed = execution
-                .plan
-                .ties
-                .follows
-                .get(cluster)
-                .filter(|_| execution.plan.activate != promotion.region);
+            let followed = if execution.plan.activate == promotion.region {
+                None
+            } else {
+                execution.plan.ties.follows.get(cluster)
+            };
             let is_astray = followed.is_some_and(|earlier| Some(*earlier) < promotion.execution.number());
             if is_astray || execution.returned.as_ref().is_some_and(is_earlier) {
                 let why = format!("{} has become the writer of `{cluster}`", promotion.region);

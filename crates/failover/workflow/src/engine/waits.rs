@@ -53,7 +53,7 @@ impl Engine {
         let matters = || {
             let execution = self.executions.get(&call.execution.number()?)?;
             let stage = &execution.stages[execution.position(&call.stage)?];
-            stage.awaits(call.token.index).filter(|_| execution.is_in_active_part(stage))
+            if execution.is_in_active_part(stage) { stage.awaits(call.token.index) } else { None }
         };
         matches!(call.op.inner(), Op::Wait(_)) && matters().is_none()
     }

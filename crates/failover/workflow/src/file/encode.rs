@@ -123,12 +123,13 @@ fn unquoted(value: &str, trust: Trust, used_in: &str) -> Result<String, String> 
     let is_safe = value.bytes().next().is_some_and(plain)
         && value.bytes().all(|byte| plain(byte) || b".:-".contains(&byte))
         && !value.contains("..");
-    match is_safe || trust == Trust::Operator {
-        true => Ok(value.to_owned()),
-        false => Err(format!(
+    if is_safe || trust == Trust::Operator {
+        Ok(value.to_owned())
+    } else {
+        Err(format!(
             "is used in {used_in}, so a webhook may give it only ASCII letters, digits, `_`, and after those `.`, `:` and `-`. \
              To allow other values, give the parameter a `pattern`"
-        )),
+        ))
     }
 }
 
@@ -185,7 +186,8 @@ fn promql(before: &str, value: &str, trust: Trust) -> Result<String, String> {
 
 /// The quote of the string that is open at the end of a text. A backslash escapes, except between backticks.
 fn open_quote(text: &str, quotes: &[char]) -> Option<char> {
-    let (mut open, mut chars) = (None, text.chars());
+    let mut open = None;
+    let mut chars = text.chars();
     while let Some(char) = chars.next() {
         match open {
             None if quotes.contains(&char) => open = Some(char),

@@ -104,7 +104,8 @@ impl Parser<'_> {
                 is_valid = false;
                 continue;
             };
-            let (name, place) = (draft.name.value, draft.name.place);
+            let name = draft.name.value;
+            let place = draft.name.place;
             let Draft { description, policy, runs_on, when, rollback, .. } = draft;
             let stage = Stage { name, description, needs, policy, spec, runs_on, when, rollback, place };
             stages.push((stage, hints));
@@ -116,7 +117,8 @@ impl Parser<'_> {
 /// The stages of the preceding wave, which a stage waits for. A stage with neither `wave` nor `needs` that directly
 /// follows a stage of a wave waits for the last wave above it.
 fn wave_before(drafts: &[Draft], position: usize) -> impl Iterator<Item = usize> {
-    let (draft, above) = (&drafts[position], &drafts[..position]);
+    let draft = &drafts[position];
+    let above = &drafts[..position];
     let follows_wave = above.iter().rfind(|other| !other.verifies).is_some_and(|other| other.wave.is_some());
     let wave = match draft.wave {
         Some(own) => drafts.iter().filter_map(|other| other.wave).filter(|wave| *wave < own).max(),

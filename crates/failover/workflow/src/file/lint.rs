@@ -51,7 +51,8 @@ pub(super) fn lint(
 /// Warns about a scheduled drill that would always be refused.
 fn drills(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: &mut Diagnostics) {
     let for_a_share = use_.schedules.iter().filter_map(|scheduled| scheduled.drill).any(|drill| !drill.whole);
-    let mut services = workflow.services().into_iter().filter(|_| for_a_share);
+    let services = if for_a_share { workflow.services() } else { Default::default() };
+    let mut services = services.into_iter();
     if let Some(service) = services.find(|id| config.services[*id].switched_by == SwitchedBy::Workflow) {
         let name = config.services.name(service);
         diagnostics
@@ -89,7 +90,8 @@ fn roles(workflow: &Workflow, config: &Config, diagnostics: &mut Diagnostics) {
     let dialled =
         workflow.stages.iter().flat_map(|stage| stage.spec.services().iter().map(move |id| (stage, id)));
     for (stage, id) in dialled {
-        let (name, service) = (config.services.name(*id), &config.services[*id]);
+        let name = config.services.name(*id);
+        let service = &config.services[*id];
         if service.switched_by == SwitchedBy::Health {
             diagnostics
                 .error(
@@ -154,11 +156,12 @@ fn moves(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: 
         }
         // For a return without `activate`, the first release checked the wrong direction and accepted such files: they
         // get warnings only.
-        match trigger.leaves() || trigger.activate.is_some() {
-            true => diagnostics.extend(found),
-            false => found.iter().for_each(|found| {
+        if trigger.leaves() || trigger.activate.is_some() {
+            diagnostics.extend(found);
+        } else {
+            found.iter().for_each(|found| {
                 diagnostics.warn(&found.place, found.message.clone()).maybe_help(found.help.clone());
-            }),
+            });
         }
     }
     for trigger in &use_.returns {
@@ -177,7 +180,8 @@ fn report_trigger_without_move(
     config: &Config,
     diagnostics: &mut Diagnostics,
 ) {
-    let (place, region) = (&use_.place, config.regions.name(trigger.region));
+    let place = &use_.place;
+    let region = config.regions.name(trigger.region);
     if workflow.activate == TargetChoice::Asked && Wish::of(trigger).activate.is_none() {
         diagnostics.error(place, "there are more than two regions, and no target region is set").help(
             "name it with `activate`, or dial a service whose policy is `failover`: its order then decides",
@@ -205,7 +209,9 @@ fn check_manual_moves(
     diagnostics: &mut Diagnostics,
 ) {
     let moves = possible(workflow, Wish::default(), config);
-    let (mut failed, mut wrong, tried) = (Vec::new(), Vec::new(), moves.len());
+    let mut failed = Vec::new();
+    let mut wrong = Vec::new();
+    let tried = moves.len();
     for ends in moves {
         match workflow.plan(config, ends) {
             Ok(plan) => {
@@ -221,7 +227,8 @@ fn check_manual_moves(
         if fatal {
             diagnostics.error(stage, why.message).maybe_help(why.help);
         } else {
-            let (to, from) = (config.regions.name(ends.activate), config.regions.name(ends.deactivate));
+            let to = config.regions.name(ends.activate);
+            let from = config.regions.name(ends.deactivate);
             let message = format!("cannot move from `{from}` to `{to}`: {}", why.message);
             diagnostics.warn(stage, message).maybe_help(why.help);
         }
@@ -273,7 +280,8 @@ fn consistent(workflow: &Workflow, plan: &Plan, diagnostics: &mut Diagnostics) {
             if earlier.cluster != database.cluster {
                 continue;
             }
-            let (cluster, region) = (&database.cluster, &database.region);
+            let cluster = &database.cluster;
+            let region = &database.region;
             match (earlier.role, database.role) {
                 (DatabaseRole::Writer, DatabaseRole::Writer) => {
                     let message =
@@ -401,7 +409,8 @@ fn too_long(stage: &Stage, hints: &Hints, diagnostics: &mut Diagnostics) {
     if !hints.written.limits || waits || matches!(&stage.spec, Spec::Fixed(Op::Approval(_))) {
         return;
     }
-    let (policy, retry) = (&stage.policy, &stage.policy.retry);
+    let policy = &stage.policy;
+    let retry = &stage.policy.retry;
     let pauses: std::time::Duration = (1..retry.max_attempts).map(|n| retry.ceiling(n)).sum();
     let worst = policy.attempt_timeout.saturating_mul(retry.max_attempts).saturating_add(pauses);
     if worst > policy.timeout {

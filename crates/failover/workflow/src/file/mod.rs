@@ -180,8 +180,11 @@ impl Parser<'_> {
                 let tree = self.without(tree, &TOP_KEYS);
                 let article: shape::Article = read(&tree, self.diagnostics)?;
                 let version = Placed { value: 1, place: tree.place.clone() };
-                let (name, description, timeout) = (None, None, None);
-                let (defaults, stages) = (shape::Defaults::default(), article.stages);
+                let name = None;
+                let description = None;
+                let timeout = None;
+                let defaults = shape::Defaults::default();
+                let stages = article.stages;
                 let _parameters = serde::de::IgnoredAny;
                 shape::File {
                     version,
@@ -220,7 +223,8 @@ impl Parser<'_> {
             Some(finally) => self.stages(finally, form, &file.defaults, true),
             None => Vec::new(),
         };
-        let (stages, last) = (self.graph(drafts, &names, false)?, self.graph(last, &names, true)?);
+        let stages = self.graph(drafts, &names, false)?;
+        let last = self.graph(last, &names, true)?;
         let timeout = match &file.timeout {
             Some(timeout) => self.span(timeout, "timeout"),
             // Enough for every stage to use up its own timeout, one after the other.
@@ -296,7 +300,8 @@ impl Parser<'_> {
     /// Checks that stage names are unique, including the generated names of rollback stages.
     fn names(&mut self, stages: &[Stage], finally: &[Stage]) {
         let rolls_back = stages.iter().any(|stage| stage.policy.on_failure == OnFailure::Rollback);
-        let undone_by: Vec<String> = stages.iter().filter(|_| rolls_back).map(Stage::undone_by).collect();
+        let undone_by: Vec<String> =
+            if rolls_back { stages.iter().map(Stage::undone_by).collect() } else { Vec::new() };
         for stage in stages.iter().chain(finally) {
             if undone_by.contains(&stage.name) {
                 self.diagnostics
@@ -351,7 +356,8 @@ impl Parser<'_> {
         let mut reader = Reader { config: self.config, directory, diagnostics: self.diagnostics };
         let agent = stage.agent.value;
         let spec = reader.spec(agent, stage.spec.as_ref(), &stage.agent.place);
-        let steps = stage.spec.as_ref().filter(|_| agent == Agent::Dial).and_then(|node| node.get("steps"));
+        let steps =
+            if agent == Agent::Dial { stage.spec.as_ref().and_then(|node| node.get("steps")) } else { None };
         let steps = steps.and_then(|node| reader.steps(node, spec.as_ref()));
         let when = reader.condition(&stage.when, &self.parameters, last);
         let rollback = stage
@@ -377,7 +383,7 @@ impl Parser<'_> {
             );
         }
         self.check_cleanup_stage(&stage.agent, stage.rollback.as_ref(), stage.on_failure.as_ref(), last);
-        if spec.iter().filter(|_| last).chain(&rollback).any(Spec::removes_capacity) {
+        if (last && spec.iter().any(Spec::removes_capacity)) || rollback.iter().any(Spec::removes_capacity) {
             self.diagnostics
                 .error(&stage.agent.place, "`finally` and `rollback` take no `percent: previous`")
                 .help(
@@ -424,8 +430,10 @@ impl Parser<'_> {
         // The stages of a wave do not wait for each other.
         let wave = stage.wave.map(|wave| wave.value);
         let needs = stage.needs.or(wave.map(|_| Vec::from_iter(above)));
-        let (description, failed) = (stage.description, stage.when.failed);
-        let (runs_on, verifies) = (stage.runs_on.map(|name| name.value), false);
+        let description = stage.description;
+        let failed = stage.when.failed;
+        let runs_on = stage.runs_on.map(|name| name.value);
+        let verifies = false;
         let mut draft = Draft {
             name,
             needs,
@@ -462,14 +470,15 @@ impl Parser<'_> {
                 .error(&agent.place, format!("`{part}` takes no `{}` stage", agent.place.text()))
                 .help(Agent::names(|agent| agent.may_clean_up, "or"));
         }
-        if let Some(on_failure) = on_failure.filter(|_| last)
+        if last
+            && let Some(on_failure) = on_failure
             && matches!(on_failure.value, OnFailure::Abort | OnFailure::Rollback)
         {
             self.diagnostics
                 .error(&on_failure.place, "under `finally` nothing is left to stop or undo")
                 .help("`continue`, which is the default there, or `pause`");
         }
-        if let Some(undo) = rollback.filter(|_| last) {
+        if last && let Some(undo) = rollback {
             self.diagnostics.error(&undo.agent.place, "what is done under `finally` is never undone");
         }
     }
@@ -521,7 +530,7 @@ impl Parser<'_> {
 /// Takes `name` out of a stage of the list form, which both forms of the file have.
 fn lift_name(node: Node, key: Option<&Key>) -> (Option<Placed<String>>, Node) {
     let Node { place, value: Value::Map(mut entries) } = node else { return (None, node) };
-    let at = entries.iter().position(|(key, _)| key.text == "name").filter(|_| key.is_none());
+    let at = if key.is_none() { entries.iter().position(|(key, _)| key.text == "name") } else { None };
     let name = at.map(|at| match entries.remove(at) {
         (_, Node { place, value: Value::Text(value) }) => Placed { value, place },
         (_, other) => Placed { value: other.place.text().to_owned(), place: other.place },

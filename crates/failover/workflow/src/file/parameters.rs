@@ -152,7 +152,7 @@ fn set(
         (Ok(value), pattern) => {
             let trust = trust.map(|trust| if pattern.is_some() { Trust::Operator } else { trust });
             // Numbers and booleans mean the same in every format.
-            let trust = trust.filter(|_| matches!(value, Value::Text(_)));
+            let trust = if matches!(value, Value::Text(_)) { trust } else { None };
             parameter.given = trust.map(|trust| (trust, self::text(&parameter.value)));
             parameter.value = value;
         }

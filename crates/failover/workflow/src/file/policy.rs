@@ -57,7 +57,8 @@ impl Parser<'_> {
             (Some(written), _) => {
                 let attempt = self.span(written, "attempt_timeout");
                 if attempt > timeout {
-                    let (attempt, timeout) = (show_span(attempt), show_span(timeout));
+                    let attempt = show_span(attempt);
+                    let timeout = show_span(timeout);
                     self.diagnostics.warn(
                         &written.place,
                         format!("an attempt of {attempt} is cut short by the stage's timeout of {timeout}"),
@@ -132,7 +133,8 @@ impl Parser<'_> {
     pub(super) fn span(&mut self, span: &Placed<Span>, key: &str) -> Duration {
         let value = span.value.0;
         if !(SPAN_MIN..=SPAN_MAX).contains(&value) {
-            let (min, max) = (show_span(SPAN_MIN), show_span(SPAN_MAX));
+            let min = show_span(SPAN_MIN);
+            let max = show_span(SPAN_MAX);
             self.diagnostics.error(
                 &span.place,
                 format!("`{key}` of {} is not between {min} and {max}", show_span(value)),

@@ -14,7 +14,8 @@ pub(super) fn lint(
     config: &Config,
     diagnostics: &mut Diagnostics,
 ) {
-    let (cluster, region) = (config.clusters.name(trigger.cluster), config.regions.name(trigger.region));
+    let cluster = config.clusters.name(trigger.cluster);
+    let region = config.regions.name(trigger.region);
     let writers = trigger.other_regions(config);
     if writers.is_empty() {
         let message = format!("`returns` needs servers of `{cluster}` in {region} and in another region");
@@ -30,7 +31,8 @@ pub(super) fn lint(
             }
         };
         if let Some(stage) = plan.moving_stage() {
-            let (name, workflow) = (&stage.name, &workflow.name);
+            let name = &stage.name;
+            let workflow = &workflow.name;
             let message = format!(
                 "`returns` cannot start `{workflow}`, because its stage `{name}` moves a writer or clients"
             );

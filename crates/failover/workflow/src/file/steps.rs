@@ -68,9 +68,10 @@ impl Parser<'_> {
         };
         let serves = [Health::Healthy, Health::Degraded];
         let mut when = dial.when.clone();
-        match when.only.health.is_empty() {
-            true => when.only.health = serves.to_vec(),
-            false => when.only.health.retain(|health| serves.contains(health)),
+        if when.only.health.is_empty() {
+            when.only.health = serves.to_vec();
+        } else {
+            when.only.health.retain(|health| serves.contains(health));
         }
         if when.only.health.is_empty() {
             return Vec::new();

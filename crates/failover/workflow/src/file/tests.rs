@@ -717,7 +717,9 @@ fn ends_come_from_wishes_then_the_configuration_then_the_policy() {
     );
     let (workflow, _) = load_with(&one("{agent: dial, spec: {service: petstore}}"), &three).unwrap();
     let id = |name: &str| three.regions.id(name).unwrap();
-    let (a, b, c) = (id("region-a"), id("region-b"), id("region-c"));
+    let a = id("region-a");
+    let b = id("region-b");
+    let c = id("region-c");
     let ends = |wish, fit: &dyn Fn(RegionId) -> bool| workflow.ends(&three, wish, fit);
     let wish = |activate, deactivate| Wish { activate, deactivate };
     let ok = |activate, deactivate| Ok(Ends { activate, deactivate });
@@ -801,10 +803,8 @@ stages:
 
 /// What a stage's operation is as JSON once `x` has this value, or why a webhook may not give it.
 fn with_x(declared: &str, stage: &str, value: &str) -> Result<String, String> {
-    let (workflow, config) = (
-        valid(&format!("version: 1\nparameters: {{x: {declared}}}\nstages:\n  url: {stage}\n")),
-        config(CONFIG),
-    );
+    let workflow = valid(&format!("version: 1\nparameters: {{x: {declared}}}\nstages:\n  url: {stage}\n"));
+    let config = config(CONFIG);
     let given = [("x".to_owned(), value.to_owned())].into();
     workflow.admit(&given, &config.workflows[0], &config)?;
     let plan = plan_of(&workflow.with(&given, &config.workflows[0], &config)?, &config);
@@ -823,7 +823,8 @@ fn a_given_value_is_encoded_for_its_place_or_refused() {
         format!("{{agent: wait, spec: {{until: {{prometheus: {{url: 'http://h/', query: '{query}'}}}}}}}}")
     };
     let exec = |spec: &str| format!("{{agent: exec, spec: {{idempotent: true, {spec}}}}}");
-    let (path, command) = (http("url: 'http://h/jobs/${x}/stop'"), exec("command: [run, '${x}']"));
+    let path = http("url: 'http://h/jobs/${x}/stop'");
+    let command = exec("command: [run, '${x}']");
     let secret = http("url: 'http://h/', headers: {x-key: {file: 'keys/${x}'}}");
     for (stage, value, expected) in [
         (&path, "nightly-1", Ok("/jobs/nightly-1/stop")),
@@ -874,7 +875,8 @@ fn a_given_value_is_encoded_for_its_place_or_refused() {
 fn an_operator_may_give_a_program_any_value() {
     let stage = "{agent: exec, spec: {command: [run, '${x}'], idempotent: true}}";
     let workflow = valid(&format!("version: 1\nparameters: {{x: a}}\nstages:\n  it: {stage}\n"));
-    let (config, given) = (config(CONFIG), [("x".to_owned(), "--to /a b".to_owned())].into());
+    let config = config(CONFIG);
+    let given = [("x".to_owned(), "--to /a b".to_owned())].into();
     let plan = plan_of(&workflow.with(&given, &config.workflows[0], &config).unwrap(), &config);
     assert!(matches!(&plan.stages[0].op, Op::Exec(exec) if exec.argv == ["run", "--to /a b"]));
 }

@@ -17,7 +17,7 @@ impl Reader<'_> {
                 .error(&health.place, "`unknown` cannot be used as a condition")
                 .help("`healthy`, `degraded`, `no_quorum` or `unreachable`");
         }
-        if let Some(ended) = when.ended.first().filter(|_| !last) {
+        if !last && let Some(ended) = when.ended.first() {
             self.diagnostics
                 .error(&ended.place, "`ended` cannot be evaluated until all stages have ended")
                 .help("`ended` is for stages under `finally`; `failed` asks about a single stage");
@@ -47,7 +47,8 @@ impl Reader<'_> {
                 self.unknown("parameter", &name.text, &name.place, parameters.keys().map(String::as_str));
                 continue;
             };
-            let (wanted, value) = (text(&wanted.value), text(value));
+            let wanted = text(&wanted.value);
+            let value = text(value);
             if wanted != value {
                 differs.get_or_insert(format!("only if `{}` is {wanted}, and it is {value}", name.text));
             }

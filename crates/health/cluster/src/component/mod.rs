@@ -80,7 +80,9 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut ComponentHisto
             let description =
                 format!("{votes} members answer, and requests that need others have hung for {span}");
             (Standing::NoQuorum, description)
-        } else if let Some(part) = part.as_ref().filter(|_| votes >= majority || read_passed) {
+        } else if let Some(part) = part.as_ref()
+            && (votes >= majority || read_passed)
+        {
             past.leaderless_since = None;
             notes.size = Some(part.view.size);
             if votes < majority {
@@ -190,7 +192,8 @@ fn outside(
     absent: &Absent,
 ) -> (Standing, String) {
     let Evidence { voters, reached, agreeing, .. } = *evidence;
-    let (states, others) = (states(answered), absent.bracketed());
+    let states = states(answered);
+    let others = absent.bracketed();
     let (description, then) = match agreeing {
         0 => (
             format!(

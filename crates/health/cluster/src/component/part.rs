@@ -81,7 +81,9 @@ impl<'a> Part<'a> {
         };
         let since = case.now.since(*notes.rival.0.get_or_insert(case.now));
         (since > case.cluster.time_to_truth * RIVAL_GRACE_FACTOR).then(|| {
-            let (place, theirs, n) = (case.place(*position), view.number, self.members.len());
+            let place = case.place(*position);
+            let theirs = view.number;
+            let n = self.members.len();
             format!("{place} continues separately in membership {theirs}, and {n} others in {number}")
         })
     }

@@ -44,7 +44,7 @@ impl Crashes {
 
     /// The writer, if it is in a crash loop.
     pub(crate) fn looping(&self) -> Option<usize> {
-        self.writer.filter(|_| self.is_looping)
+        if self.is_looping { self.writer } else { None }
     }
 }
 

@@ -47,7 +47,9 @@ pub(super) fn judge(
     (position, writer): Server<'_>,
 ) -> Option<(Standing, String)> {
     let has_failed = history.stuck.take() == Some(position);
-    case.cluster.kind.heartbeat().filter(|_| !writer.read_only)?;
+    if case.cluster.kind.heartbeat().is_none() || writer.read_only {
+        return None;
+    }
     let place = case.place(position);
     let standing = match &writer.heartbeat {
         Some(LinearizableResult::Passed) => return None,

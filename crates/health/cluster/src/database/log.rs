@@ -115,16 +115,16 @@ impl WriterLog {
     #[must_use]
     pub fn or_further(&self, other: &Self) -> Self {
         let progress = |log: &Self| (log.timeline, log.last().position, log.at);
-        match other.system == self.system && progress(other) > progress(self) {
-            true if other.timeline == self.timeline => {
+        if other.system == self.system && progress(other) > progress(self) {
+            if other.timeline == self.timeline {
                 Self { marks: other.marks.clone(), at: other.at, ..self.clone() }
-            }
-            true => {
+            } else {
                 let open = self.rivals.iter().chain(&self.server).chain(&other.rivals).copied();
                 let rivals = open.filter(|server| Some(*server) != other.server).collect();
                 Self { rewound: self.rewound || other.rewound, rivals, ..other.clone() }
             }
-            false => self.clone(),
+        } else {
+            self.clone()
         }
     }
 
@@ -269,18 +269,17 @@ impl WriterLog {
                     if known.timeline == facts.timeline && known.server.is_none_or(|own| own == server) =>
                 {
                     known.note(mark);
-                    match mark.position < known.last().position && !round.overlaps {
-                        true => {
-                            // The times at which it reached the remaining positions still show how far a standby is
-                            // behind.
-                            known
-                                .marks
-                                .iter_mut()
-                                .for_each(|kept| kept.position = kept.position.min(mark.position));
-                            known.marks.dedup_by_key(|kept| kept.position);
-                            Self { rewound: true, marks: known.marks, ..new }
-                        }
-                        false => Self { server: Some(server), ..known },
+                    if mark.position < known.last().position && !round.overlaps {
+                        // The times at which it reached the remaining positions still show how far a standby is
+                        // behind.
+                        known
+                            .marks
+                            .iter_mut()
+                            .for_each(|kept| kept.position = kept.position.min(mark.position));
+                        known.marks.dedup_by_key(|kept| kept.position);
+                        Self { rewound: true, marks: known.marks, ..new }
+                    } else {
+                        Self { server: Some(server), ..known }
                     }
                 }
                 Some(known)
@@ -317,7 +316,7 @@ impl WriterLog {
             let mark = LogMark { position: end.position, at: before(end.ago) };
             match &mut known {
                 Some(known) if known.system == facts.system && known.timeline == facts.timeline => {
-                    known.note(mark)
+                    known.note(mark);
                 }
                 Some(known) if known.system == facts.system && known.timeline > facts.timeline => {}
                 // The sender may be another standby, so this is no observation of the writer.

@@ -54,7 +54,9 @@ pub(super) fn judge(
     history.writer = history.writer.or(clues.writer.filter(is_silent));
     history.silent_since = history.writer.filter(is_silent).map(|_| history.silent_since.unwrap_or(case.now));
     history.presumes_loss = false;
-    history.stuck = history.stuck.or(clues.writer.filter(|_| clues.was_stuck));
+    if clues.was_stuck {
+        history.stuck = history.stuck.or(clues.writer);
+    }
 
     let answered: Vec<Server<'_>> = case.answers(|facts| match facts {
         Facts::Database(facts) => Some(facts),
@@ -95,8 +97,10 @@ pub(super) fn judge(
 
     let (verdict, reason) = match (writers.as_slice(), ahead) {
         ([old], Some((standby, followed))) => {
-            let (place, standby) = (case.place(old.0), case.place(*standby));
-            let (timeline, newer) = (old.1.timeline, followed.timeline);
+            let place = case.place(old.0);
+            let standby = case.place(*standby);
+            let timeline = old.1.timeline;
+            let newer = followed.timeline;
             let description = format!(
                 "{place} accepts writes on timeline {timeline}, and {standby} follows another writer on timeline {newer}"
             );
@@ -104,7 +108,8 @@ pub(super) fn judge(
         }
         ([one], None) => {
             past.catching_up = None;
-            (history.writer, history.silent_since) = (Some(one.0), None);
+            history.writer = Some(one.0);
+            history.silent_since = None;
             let place = case.place(one.0);
             if one.1.commits_wait {
                 let description =
@@ -195,7 +200,8 @@ fn waiting((verdict, reason): (Standing, String), evidence: Evidence) -> Judgeme
 /// Whether a standby streams, and may do so from this writer: directly, or by way of other standbys.
 fn follows(case: &Case<'_>, standby: &DatabaseFacts, writer: &DatabaseFacts) -> bool {
     // A chain that is longer than the group is a circle.
-    let chain = std::iter::successors(Some(standby), |facts| sender(case, facts).filter(|_| facts.standby));
+    let chain =
+        std::iter::successors(Some(standby), |facts| if facts.standby { sender(case, facts) } else { None });
     let mut chain = chain.take(case.group.members.len() + 1);
     standby.system == writer.system
         && standby.timeline <= writer.timeline
@@ -251,8 +257,11 @@ fn no_writer(
     let description = match last {
         Some((NodeView::Refused(_), place)) => {
             let description = format!("the writer {place} refuses connections");
-            let election =
-                case.cluster.local_election().filter(|_| has_local_standby(case, history.writer, answered));
+            let election = if has_local_standby(case, history.writer, answered) {
+                case.cluster.local_election()
+            } else {
+                None
+            };
             if let Some(left) = election.and_then(|takes| takes.checked_sub(past.leaderless_for(case.now))) {
                 case.waits_for(case.now + left);
                 return (
@@ -319,9 +328,10 @@ fn without_writer(
     // If the last writer has lost the role but answers, the role may be about to move to another server.
     let may_be_moving =
         !gave_up && (writer.is_some_and(answers) || (0..case.group.members.len()).all(answers));
-    match may_be_moving || !case.round.views.iter().any(is_standby) {
-        true => BTreeMap::new(),
-        false => with_lost_writer(case, writer, (verdict, reason)),
+    if may_be_moving || !case.round.views.iter().any(is_standby) {
+        BTreeMap::new()
+    } else {
+        with_lost_writer(case, writer, (verdict, reason))
     }
 }
 

@@ -88,12 +88,13 @@ impl End {
     /// Whether a primary has lost a part of the log that ended here.
     fn is_lost_by(&self, now: &DatabaseFacts) -> bool {
         // A busy server may have passed its old position before the first probe.
-        let resumed_at = now.resumed_at.filter(|_| now.started != self.started);
+        let resumed_at = if now.started == self.started { None } else { now.resumed_at };
         let is_shorter = now.received < self.position || resumed_at.is_some_and(|at| at < self.boundary);
         // MySQL's timeline is also 0 if its record has become unreadable, but that takes a transaction on a writer.
-        let may_be_older = match has_wal(now) {
-            true => now.started != self.started,
-            false => now.timeline > 0 || now.fenced || now.received == self.position,
+        let may_be_older = if has_wal(now) {
+            now.started != self.started
+        } else {
+            now.timeline > 0 || now.fenced || now.received == self.position
         };
         now.timeline <= self.timeline && (is_shorter || (may_be_older && now.timeline < self.timeline))
     }
@@ -127,7 +128,8 @@ impl Rewinds {
     /// Adopts the shared record if it has changed. Returns this site's record if the shared one lacks something.
     pub fn reconcile(&mut self, shared: Option<&RewindRecord>) -> Option<&RewindRecord> {
         if let Some(shared) = shared.filter(|it| **it != self.shared && it.settled >= self.record.settled) {
-            (self.record, self.shared) = (shared.clone(), shared.clone());
+            self.record = shared.clone();
+            self.shared = shared.clone();
         }
         Some(&self.record).filter(|own| *own != shared.unwrap_or(&RewindRecord::default()))
     }
@@ -185,17 +187,19 @@ impl Rewinds {
         let is_same = |end: &&End| end.is_primary && end.system == facts.system && end.name == facts.name;
         let mut removed = self.ends.iter().filter(|(other, _)| !servers.contains(other)).map(|(_, end)| end);
         let before = self.ends.get(server).or_else(|| removed.find(is_same)).filter(is_same)?;
-        let mut unaffected = match before.is_lost_by(facts) {
-            true => BTreeSet::new(),
+        let mut unaffected = if before.is_lost_by(facts) {
+            BTreeSet::new()
+        } else {
             // A server that knows two more promotions has been a standby meanwhile.
-            false => {
-                before.unaffected.clone().filter(|_| facts.timeline <= before.timeline.saturating_add(1))?
+            if facts.timeline > before.timeline.saturating_add(1) {
+                return None;
             }
+            before.unaffected.clone()?
         };
 
         // PostgreSQL writes log even while it is fenced, and so can an administrator of MySQL.
         let has_grown = before.unaffected.is_some() && facts.received > before.position;
-        let common = facts.resumed_at.filter(|_| !has_grown);
+        let common = if has_grown { None } else { facts.resumed_at };
         let has_written = has_wal(facts) || accepts_writes(facts) || common != Some(facts.received);
         let within = answers.iter().filter(|(other, it)| {
             it.standby

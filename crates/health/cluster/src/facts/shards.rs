@@ -87,14 +87,14 @@ impl Shards {
     }
 
     pub(crate) fn add(&mut self, other: &Self) {
-        if (self.lost == 0) != (other.lost == 0) {
+        if (self.lost == 0) == (other.lost == 0) {
+            self.names.extend(other.names.iter().cloned());
+            self.names.truncate(NAMES_MAX);
+        } else {
             // Names of critical parts do not belong beside those of lost ones.
             if self.lost == 0 {
                 self.names.clone_from(&other.names);
             }
-        } else {
-            self.names.extend(other.names.iter().cloned());
-            self.names.truncate(NAMES_MAX);
         }
         self.total += other.total;
         self.lost += other.lost;

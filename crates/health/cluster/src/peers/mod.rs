@@ -67,7 +67,8 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut PeersHistory) 
 
     let (verdict, reason) = if let Some(span) = notes.proofs.fail_throughout(case, claiming()) {
         evidence.margin = -1;
-        let (n, how) = (answered.len(), if proven { "are live" } else { "see a majority" });
+        let n = answered.len();
+        let how = if proven { "are live" } else { "see a majority" };
         let description = format!("{n} of {members} members answer, and a write has failed for {span}");
         (Standing::NoQuorum, format!("{description} through all that {how}{}", absent.bracketed()))
     } else if passed || agreed {
@@ -142,9 +143,9 @@ fn side(answered: &[Peer<'_>], proven: Option<usize>, majority: usize) -> BTreeS
     };
     let biggest = answered.iter().map(around).max_by_key(BTreeSet::len).unwrap_or_default();
     let proven = answered.iter().find(|(position, _)| Some(*position) == proven);
-    match proven.filter(|_| biggest.len() < majority) {
-        Some(member) => around(member),
-        None => biggest,
+    match proven {
+        Some(member) if biggest.len() < majority => around(member),
+        _ => biggest,
     }
 }
 

@@ -132,7 +132,10 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut RaftHistory) -
     } else if (agreed && settled) || read_passed {
         // From now on a loss has the whole time to truth before it counts.
         let lacks_copies = spare_copies(&answered, &voting, voters, majority) < 0;
-        let began = past.leaderless_since.take().filter(|_| lacks_copies).unwrap_or(case.now);
+        let began = match past.leaderless_since.take() {
+            Some(since) if lacks_copies => since,
+            _ => case.now,
+        };
         if agreed && !confirmed_index {
             notes.accepted_leader = named;
         }
@@ -280,9 +283,10 @@ fn committing(
         evidence.agreeing == evidence.voters && answered.iter().all(|(_, facts)| !facts.syncing);
     // A system that has taken the vote from some members is not small by design.
     let has_shrunk = evidence.margin < 1 && case.group.members.len() > evidence.voters;
-    match is_complete && answered.iter().any(|(_, facts)| facts.arbiter) {
-        true => (Standing::Quorum, who),
-        false => absent.standing_with_margin(!has_shrunk && is_intact(case, evidence), who),
+    if is_complete && answered.iter().any(|(_, facts)| facts.arbiter) {
+        (Standing::Quorum, who)
+    } else {
+        absent.standing_with_margin(!has_shrunk && is_intact(case, evidence), who)
     }
 }
 

@@ -47,14 +47,16 @@ pub(super) fn resolved(round: &Round) -> Option<Round> {
             let claim = claims.iter().find(|(term, leader)| *term > 0 && leader == followed);
             let term = claim.map(|(term, _)| *term).or_else(|| seen.get(followed).copied()).unwrap_or(0);
             if termless(facts) && !facts.reports_log() {
-                (facts.index, facts.applied) = (end, end);
+                facts.index = end;
+                facts.applied = end;
             }
             facts.term = facts.term.max(term);
         } else if let Some((term, leader)) = newest.filter(|(term, _)| facts.term <= *term)
             && followed.is_empty()
         {
             if facts.term < *term {
-                (facts.index, facts.applied) = (0, 0);
+                facts.index = 0;
+                facts.applied = 0;
             }
             facts.term = *term;
             facts.leader = Some(leader.clone());

@@ -111,7 +111,8 @@ fn a_member_without_a_term_gets_that_of_its_leader() {
 #[test]
 fn a_list_of_voters_counts_once_a_majority_of_it_confirms_it() {
     let letters = ['L', 'f', 'n', 'x', '-'];
-    let (wanted, mut number) = (every(36, "listed"), 0);
+    let wanted = every(36, "listed");
+    let mut number = 0;
     for voters in [vec![1], vec![0, 1, 2], vec![1, 3, 4], vec![0, 1, 2, 3, 4]] {
         for code in 0..letters.len().pow(5) {
             let states: String =
@@ -363,7 +364,7 @@ fn a_follower_without_messages_from_its_leader_has_none() {
                 0 | 3 | 4 if cut => NodeView::Silent("silent".into()),
                 _ => NodeView::Answered(Facts::Raft(RaftFacts {
                     member: n.to_string(),
-                    leader: Some("0".to_owned()).filter(|_| n != 2 || !cut),
+                    leader: if n != 2 || !cut { Some("0".to_owned()) } else { None },
                     server: format!("N{n}"),
                     heard: heard(second).into_iter().map(|(from, count)| (from.to_owned(), count)).collect(),
                     ..RaftFacts::default()
@@ -384,7 +385,8 @@ fn an_old_leader_without_a_term_is_no_split() {
     let mut round = |leaders: [&str; 3]| {
         bench.now = bench.now + SECOND;
         let views = leaders.iter().zip(["a", "b", "c"]).map(|(leader, member)| {
-            let (leader, member) = (Some((*leader).to_owned()), member.to_owned());
+            let leader = Some((*leader).to_owned());
+            let member = member.to_owned();
             NodeView::Answered(Facts::Raft(RaftFacts { member, leader, ..RaftFacts::default() }))
         });
         let round = Round { took: SECOND, ..Round::of(GroupId(0), views.collect()) };

@@ -85,9 +85,10 @@ pub(super) fn judge(
         evidence.parts_critical = Some(tally.shards.critical);
     }
     let absent = Absent::count(&case.round.views);
-    let (verdict, reason) = match answered.is_empty() && regions.values().all(|(it, _)| !it.is_measured()) {
-        true => standing_without_answers("voter", &absent, &case.round.views),
-        false => whole(case, (&absent, answered.len()), &regions, &sides),
+    let (verdict, reason) = if answered.is_empty() && regions.values().all(|(it, _)| !it.is_measured()) {
+        standing_without_answers("voter", &absent, &case.round.views)
+    } else {
+        whole(case, (&absent, answered.len()), &regions, &sides)
     };
     let regions = if case.group.inside.is_none() { regions } else { BTreeMap::new() };
     Judgement { verdict, reason, evidence, regions }
@@ -105,14 +106,13 @@ fn whole(
     let worst = regions.values().max();
     match (best, worst) {
         (Some(best), Some(worst)) if stands(best.0) => {
-            let worst = match stands(worst.0) {
-                true => worst.1.clone(),
-                false => format!("not in every region: {}", worst.1),
-            };
+            let worst =
+                if stands(worst.0) { worst.1.clone() } else { format!("not in every region: {}", worst.1) };
             // The first member of each of the first two sides, to name them.
             match sides.get(1).and_then(|other| Some((sides[0].first()?, other.first()?))) {
                 Some((one, other)) => {
-                    let (one, other) = (case.place(*one), case.place(*other));
+                    let one = case.place(*one);
+                    let other = case.place(*other);
                     let description = "do not hear each other: each side misses the writes of the other";
                     (Standing::Degraded, format!("{one} and {other} {description}; {worst}"))
                 }

@@ -23,24 +23,26 @@ pub(super) fn stands(
     let case = &view_of_ring.case;
     let coordinators: Vec<usize> =
         local.iter().copied().filter(|member| view_of_ring.answered.contains_key(member)).collect();
-    let tally = match coordinators.is_empty() {
+    let tally = if coordinators.is_empty() {
         // No member there answers. Others may still hear them, and ranges that are not kept there may continue.
-        true => view_of_ring.tally(None, local),
-        false => coordinators
+        view_of_ring.tally(None, local)
+    } else {
+        coordinators
             .iter()
             .filter_map(|member| view_of_ring.tally(Some(*member), local))
-            .min_by_key(Tally::badness),
+            .min_by_key(Tally::badness)
     };
     let absent = Absent::count(case.views_of(local)).describe();
     let absent = if absent.is_empty() { absent } else { format!("; {absent}") };
-    let (noun, lost_max) = ("token ranges", view_of_ring.options.parts_lost_max);
+    let noun = "token ranges";
+    let lost_max = view_of_ring.options.parts_lost_max;
     let lost = tally.as_ref().map(|tally| found(&tally.shards, noun, lost_max));
     let worst_case = tally.as_ref().map(|tally| found(&tally.worst_case, noun, lost_max));
 
     if let (Some(Found::TooMany(description)), Some(tally)) = (&lost, &tally) {
         let began = *past.cut_off.entry(region).or_insert(case.now);
         let all = tally.shards.lost == tally.shards.total;
-        if let Some(member) = view_of_ring.proven(&coordinators, Some(began)).filter(|_| all) {
+        if all && let Some(member) = view_of_ring.proven(&coordinators, Some(began)) {
             let description = format!("a read passes through {}, though {description}", case.place(member));
             return (Standing::Degraded, description, Some(tally.clone()));
         }

@@ -40,7 +40,8 @@ impl ReplicaView<'_> {
             let datacenter = keyspace.datacenter.as_ref().or(own);
             for range in ranges {
                 let sets = needed(keyspace.level, replication, ring, range, datacenter.map(String::as_str));
-                let (mut up_margin, mut doubt_margin) = (i64::MAX, i64::MAX);
+                let mut up_margin = i64::MAX;
+                let mut doubt_margin = i64::MAX;
                 for (required, hosts) in sets {
                     let count =
                         |state: ReplicaState| hosts.iter().filter(|host| seen[*host] == state).count() as i64;

@@ -27,7 +27,9 @@ impl Bench {
     /// `sizes` is the number of nodes in each datacenter. Each datacenter is a region, with three replicas.
     fn new(sizes: &[u16], level: Level) -> Self {
         let place = |n: u128| Endpoint::Port(HostPort { host: format!("c{n}"), port: 9042 });
-        let (mut members, mut hosts, mut n) = (Vec::new(), BTreeMap::new(), 0u128);
+        let mut members = Vec::new();
+        let mut hosts = BTreeMap::new();
+        let mut n = 0u128;
         for (region, size) in (0u16..).zip(sizes) {
             for _ in 0..*size {
                 members.push(Member { region: RegionId(region), endpoint: place(n) });
@@ -164,7 +166,9 @@ fn every_combination_of_three() {
                     Unknown => 2,
                     _ => 3,
                 });
-            let (refused, denied, silent) = (count("xr"), count("?"), count("-s"));
+            let refused = count("xr");
+            let denied = count("?");
+            let silent = count("-s");
             let expected = match best {
                 Some(best) => best,
                 // No member reports anything: those that refuse are gone, those that deny us are not.

@@ -49,7 +49,8 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut SentinelHistor
     let votes: Vec<NodeView> =
         views.filter(|(member, _)| is_sentinel(&member.endpoint)).map(|(_, view)| view.clone()).collect();
     let absent = Absent::count(&votes);
-    let (voters, majority) = (votes.len(), votes.len() / 2 + 1);
+    let voters = votes.len();
+    let majority = votes.len() / 2 + 1;
     let sentinels: Vec<Sentinel<'_>> = case.answers(|facts| match facts {
         Facts::Sentinel(facts) => Some(facts),
         _ => None,
@@ -83,7 +84,8 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut SentinelHistor
             }
             match left_behind(case, notes, master, &masters) {
                 Some(other) => {
-                    let (place, epoch) = (case.place(master.0), named.epoch);
+                    let place = case.place(master.0);
+                    let epoch = named.epoch;
                     let description = format!("{place} is the master of epoch {epoch}");
                     (Standing::SplitBrain, format!("{description}, and {other} still takes writes as one"))
                 }
@@ -161,10 +163,14 @@ fn left_behind<'a>(
     masters: &[Server<'_>],
 ) -> Option<&'a Endpoint> {
     let other = masters.iter().find(|(other, facts)| *other != master && !facts.refuses_writes);
-    let Some((other, _)) = other.filter(|_| case.group.inside.is_some()) else {
+    let Some((other, _)) = other else {
         notes.rival_since = None;
         return None;
     };
+    if case.group.inside.is_none() {
+        notes.rival_since = None;
+        return None;
+    }
     let since = *notes.rival_since.get_or_insert(case.now);
     case.has_lasted(since).then(|| case.place(*other))
 }
@@ -213,13 +219,15 @@ fn standing_without_master(
 ) -> (Standing, String) {
     let Evidence { voters, agreeing, .. } = *evidence;
     let cut_off = || sentinels.iter().filter(|(_, facts)| !facts.reaches);
-    let (n, others) = (sentinels.len(), absent.bracketed());
+    let n = sentinels.len();
+    let others = absent.bracketed();
     let spared = voters - (voters / 2 + 1);
     if cut_off().count() + absent.refused <= spared && cut_off().count() < n {
         let missing = sentinels.iter().filter(|(_, facts)| facts.reaches && facts.down).count();
-        let (description, then) = match masters.is_empty() && missing > voters / 2 {
-            true => (format!("{missing} of {voters} Sentinels consider the master down"), Standing::NoQuorum),
-            false => (format!("only {agreeing} of {voters} Sentinels name one master"), Standing::Unknown),
+        let (description, then) = if masters.is_empty() && missing > voters / 2 {
+            (format!("{missing} of {voters} Sentinels consider the master down"), Standing::NoQuorum)
+        } else {
+            (format!("only {agreeing} of {voters} Sentinels name one master"), Standing::Unknown)
         };
         return case.in_time(past.leaderless_for(case.now), format!("{description}{others}"), then);
     }

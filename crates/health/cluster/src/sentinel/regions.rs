@@ -59,12 +59,12 @@ pub(super) fn stand(
                 past.rejoining.insert(region, CatchUp::ToBeSeen);
             }
             let behind = servers().find(|(_, facts)| !facts.master && !facts.linked);
-            match behind.filter(|_| past.rejoining.contains_key(&region)) {
-                Some((position, _)) => {
+            match behind {
+                Some((position, _)) if past.rejoining.contains_key(&region) => {
                     let place = case.place(position);
                     (Standing::Recovering, format!("back; {place} does not follow the master yet"))
                 }
-                None => {
+                _ => {
                     past.rejoining.remove(&region);
                     (verdict, reason.to_owned())
                 }

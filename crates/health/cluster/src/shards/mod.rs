@@ -204,8 +204,5 @@ pub(super) fn found(shards: &Shards, noun: &str, lost_max: LostMax) -> Found {
         (0, _) => format!("{critical} of {total} {noun} can lose no further member{names}"),
         _ => format!("{lost} of {total} {noun} cannot take a write{names}"),
     };
-    match lost_max.exceeded(*lost, *total) {
-        true => Found::TooMany(description),
-        false => Found::Some(description),
-    }
+    if lost_max.exceeded(*lost, *total) { Found::TooMany(description) } else { Found::Some(description) }
 }

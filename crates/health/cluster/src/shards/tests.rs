@@ -205,7 +205,8 @@ fn doubtful_parts_neither_prove_a_loss_nor_end_one() {
     let cluster = Bench::new(LostMax::Count(0)).cluster;
     let endpoint = Endpoint::Port(HostPort { host: "broker".to_owned(), port: 9092 });
     let group = bench::group([Member { region: RegionId(0), endpoint }], true);
-    let (mut memory, mut now) = (Memory::default(), Mono(SECOND));
+    let mut memory = Memory::default();
+    let mut now = Mono(SECOND);
     let mut settled = |shards: Shards| {
         let round = Round::of(GroupId(0), vec![follows(5, shards)]);
         let verdicts = (0..8).map(|_| {

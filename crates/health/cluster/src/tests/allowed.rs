@@ -7,8 +7,11 @@ use Standing::{Degraded, Electing, NoQuorum, Quorum, Unknown, Unreachable};
 
 /// The verdicts that are allowed for the group.
 pub(super) fn of_group(system: &System, world: &World, across: bool) -> &'static [Standing] {
-    let (all, majority) = (world.voters.len(), world.majority());
-    let (up, refused, silent) = (world.count(Voter::Up), world.count(Voter::Refused), world.unheard());
+    let all = world.voters.len();
+    let majority = world.majority();
+    let up = world.count(Voter::Up);
+    let refused = world.count(Voter::Refused);
+    let silent = world.unheard();
     let answering = (0..all).filter(|n| world.answers(*n)).count();
     // Inside one region other voters have tried to reach the silent ones, too; one that denies us they have missed.
     let may_have_hidden_quorum = (across || world.count(Voter::Denied) > 0) && silent >= majority;
@@ -22,55 +25,74 @@ pub(super) fn of_group(system: &System, world: &World, across: bool) -> &'static
                 .regions
                 .iter()
                 .all(|region| world.in_region(*region).any(|n| world.voters[n] == Voter::Up));
-            match commits_here {
-                // A voter that answers and hears no other continues at lower levels, and the others miss its writes.
-                true if up > majority && everywhere && answering == up => return &[Quorum],
-                true if up >= majority && silent == 0 => return &[Degraded],
-                // A voter that denies us is alive, and is heard by the others.
-                true if up >= majority => return &[Quorum, Degraded],
-                true => return &[Quorum, Degraded, Unknown],
+            if commits_here {
+                if up > majority && everywhere && answering == up {
+                    // A voter that answers and hears no other continues at lower levels, and the others miss its writes.
+                    return &[Quorum];
+                } else if up >= majority && silent == 0 {
+                    return &[Degraded];
+                } else if up >= majority {
+                    // A voter that denies us is alive, and is heard by the others.
+                    return &[Quorum, Degraded];
+                } else {
+                    return &[Quorum, Degraded, Unknown];
+                }
+            } else if all - refused < majority {
                 // Which replicas there are, and that they are gone, is known.
-                false if all - refused < majority => return &[NoQuorum],
+                return &[NoQuorum];
+            } else if across && silent > 0 {
                 // One voter that answers beside a silent one is enough to know that the silent one is gone.
-                false if across && silent > 0 => return &[NoQuorum, Unknown, Unreachable],
-                false => {}
+                return &[NoQuorum, Unknown, Unreachable];
             }
         }
         Notion::Voters | Notion::Parts | Notion::Writer => {}
     }
-    match commits_here {
-        // There is one writer, and if it is not seen it may be writing.
-        true if writer && standing_without_reports => &[Unknown],
-        true if writer && up >= majority => &[Quorum, Degraded],
-        // A writer needs no majority to be one.
-        false if writer && answering == 0 && silent > 0 => &[NoQuorum, Unreachable, Unknown],
-        // The last writer is not seen, or members that are cut off keep naming one.
-        false if writer && silent > 0 && !may_have_hidden_quorum => &[NoQuorum, Unknown],
-        // A complete group of two can spare no voter, and never could.
-        true if up == all && world.learners.is_empty() => &[Quorum],
-        true if up > majority => &[Quorum],
-        true if up == majority => &[Degraded],
-        // The quorum is there, but too little of it is seen: a proof counts only for a moment.
-        true => &[Degraded, Quorum, Unknown, Electing],
-        // One part of the system may lie on no more than half of an even number of members.
-        false if system.notion == Notion::Parts && answering == 0 && silent == majority - 1 => {
-            &[NoQuorum, Unreachable, Unknown]
+    if commits_here {
+        if writer && standing_without_reports {
+            // There is one writer, and if it is not seen it may be writing.
+            &[Unknown]
+        } else if writer && up >= majority {
+            &[Quorum, Degraded]
+        } else if up == all && world.learners.is_empty() {
+            // A complete group of two can spare no voter, and never could.
+            &[Quorum]
+        } else if up > majority {
+            &[Quorum]
+        } else if up == majority {
+            &[Degraded]
+        } else {
+            // The quorum is there, but too little of it is seen: a proof counts only for a moment.
+            &[Degraded, Quorum, Unknown, Electing]
         }
-        false if all - refused < majority => &[NoQuorum],
-        false if answering == 0 => &[Unreachable, Unknown],
-        false if may_have_hidden_quorum => &[Unknown],
-        false => &[NoQuorum],
+    } else if writer && answering == 0 && silent > 0 {
+        // A writer needs no majority to be one.
+        &[NoQuorum, Unreachable, Unknown]
+    } else if writer && silent > 0 && !may_have_hidden_quorum {
+        // The last writer is not seen, or members that are cut off keep naming one.
+        &[NoQuorum, Unknown]
+    } else if system.notion == Notion::Parts && answering == 0 && silent == majority - 1 {
+        // One part of the system may lie on no more than half of an even number of members.
+        &[NoQuorum, Unreachable, Unknown]
+    } else if all - refused < majority {
+        &[NoQuorum]
+    } else if answering == 0 {
+        &[Unreachable, Unknown]
+    } else if may_have_hidden_quorum {
+        &[Unknown]
+    } else {
+        &[NoQuorum]
     }
 }
 
 /// The verdicts for systems where a small write is read back, and nothing else is known.
 fn ways_in(world: &World, commits_here: bool) -> &'static [Standing] {
     let up = world.count(Voter::Up);
-    match commits_here && up > 0 {
-        true if up == world.voters.len() => &[Quorum],
-        true => &[Degraded],
-        false if world.unheard() > 0 => &[Unknown, Unreachable],
-        false => &[NoQuorum],
+    if commits_here && up > 0 {
+        if up == world.voters.len() { &[Quorum] } else { &[Degraded] }
+    } else if world.unheard() > 0 {
+        &[Unknown, Unreachable]
+    } else {
+        &[NoQuorum]
     }
 }
 

@@ -141,7 +141,8 @@ fn holds(system: &System, name: &str) -> usize {
             let judged = well.hear(&asked);
             assert!(judged.verdict <= Standing::Degraded || healthy.round == 1, "{judged:#?}");
         }
-        let (mut told, mut judgements) = (Vec::new(), Vec::new());
+        let mut told = Vec::new();
+        let mut judgements = Vec::new();
         for mut world in World::all(sizes, system.states, |number| n < 5 || large(number)) {
             if !system.lasting() && world.count(Voter::Old) > 0 && !world.commits() {
                 continue;
@@ -170,9 +171,11 @@ fn holds(system: &System, name: &str) -> usize {
                     let standing = judged.regions[&RegionId(world.regions[n])].0;
                     assert!(!lost(standing), "a lie of region {} on the way: {}", world.regions[n], story());
                 }
-                if let Some(region) = apart.filter(|_| {
-                    learners.contains(&Voter::Up) && world.commits() && world.unheard != Unheard::Elsewhere
-                }) {
+                if let Some(region) = apart
+                    && learners.contains(&Voter::Up)
+                    && world.commits()
+                    && world.unheard != Unheard::Elsewhere
+                {
                     let standing = judged.regions[&RegionId(region)].0;
                     assert!(!lost(standing), "a lie of those without a vote on the way: {}", story());
                 }
@@ -184,13 +187,15 @@ fn holds(system: &System, name: &str) -> usize {
                 let standing = judged.regions[&RegionId(region)].0;
                 assert!(allowed.contains(&standing), "learners not {allowed:?}: {world:?}: {judged:#?}");
             }
-            for region in (0..sizes.len() as u16).filter(|_| across) {
-                let allowed = of_region(system, &world, region, judged.verdict);
-                let standing = judged.regions[&RegionId(region)].0;
-                assert!(
-                    allowed.contains(&standing),
-                    "region {region} not {allowed:?}: {world:?}: {judged:#?}"
-                );
+            if across {
+                for region in 0..sizes.len() as u16 {
+                    let allowed = of_region(system, &world, region, judged.verdict);
+                    let standing = judged.regions[&RegionId(region)].0;
+                    assert!(
+                        allowed.contains(&standing),
+                        "region {region} not {allowed:?}: {world:?}: {judged:#?}"
+                    );
+                }
             }
         }
     }

@@ -114,9 +114,10 @@ pub fn some_terms() -> System {
     fn facts(world: &World, n: usize) -> Facts {
         let regions = world.regions.last().map_or(0, |last| usize::from(*last) + 1);
         let facts = reported(world, n);
-        Facts::Raft(match (world.first_leader() - n + regions).is_multiple_of(2) {
-            true => RaftFacts { term: 0, index: 0, applied: 0, ..facts },
-            false => facts,
+        Facts::Raft(if (world.first_leader() - n + regions).is_multiple_of(2) {
+            RaftFacts { term: 0, index: 0, applied: 0, ..facts }
+        } else {
+            facts
         })
     }
     System { facts, ..etcd() }
@@ -272,9 +273,12 @@ pub fn patroni() -> System {
             state: if stopping { "stopping" } else { "running" }.to_owned(),
             unlocked: !knows_of_a_lease,
             // A member that is cut off knows of the old lease.
-            holder: knows_of_a_lease.then(|| match part.contains(&n) {
-                true => member(&world.leader().0).place,
-                false => member(&world.first_leader()).place,
+            holder: knows_of_a_lease.then(|| {
+                if part.contains(&n) {
+                    member(&world.leader().0).place
+                } else {
+                    member(&world.first_leader()).place
+                }
             }),
             streaming: if writes { part.len() - 1 } else { 0 },
             members: if writes { part.iter().map(member).collect() } else { Vec::new() },
@@ -290,7 +294,8 @@ pub fn sentinel() -> System {
     fn facts(world: &World, member: usize) -> Facts {
         let n = member % world.voters.len();
         let part = (0..world.voters.len()).filter(|n| world.takes_part(*n)).count();
-        let (inside, (leader, epoch)) = (world.takes_part(n), world.leader());
+        let inside = world.takes_part(n);
+        let (leader, epoch) = world.leader();
         let both_up = [n, leader].iter().all(|n| world.voters[*n] == Voter::Up);
         if member < world.voters.len() {
             return Facts::Sentinel(SentinelFacts {

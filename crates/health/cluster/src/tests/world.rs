@@ -94,7 +94,8 @@ impl World {
 
     /// The truth: whether a majority is alive and sees each other.
     pub fn commits(&self) -> bool {
-        let (up, silent) = (self.count(Voter::Up), self.unheard());
+        let up = self.count(Voter::Up);
+        let silent = self.unheard();
         let together = match self.unheard {
             Unheard::Down => up,
             Unheard::Along | Unheard::Ahead => up + silent,
@@ -194,7 +195,8 @@ impl World {
             };
             let unheard = [Unheard::Down, Unheard::Along, Unheard::Ahead, Unheard::Elsewhere];
             let possible = |world: &Self| {
-                let (up, silent) = (world.count(Voter::Up), world.unheard());
+                let up = world.count(Voter::Up);
+                let silent = world.unheard();
                 match world.unheard {
                     Unheard::Down => true,
                     Unheard::Along => silent > 0 && up > 0 && up < world.majority() && world.commits(),

@@ -112,13 +112,16 @@ impl Api<'_> {
 
     /// Parses the body of an answer, whatever its status.
     pub fn parse<T: DeserializeOwned>(&self, answer: &Answer) -> Result<T, Failure> {
-        serde_json::from_slice(&answer.body).map_err(|_| match answer.cut {
-            true => Failure::rubbish(format!(
-                "{} answers with more than {} bytes",
-                self.place(),
-                self.body_bytes_max
-            )),
-            false => self.invalid_response(answer),
+        serde_json::from_slice(&answer.body).map_err(|_| {
+            if answer.cut {
+                Failure::rubbish(format!(
+                    "{} answers with more than {} bytes",
+                    self.place(),
+                    self.body_bytes_max
+                ))
+            } else {
+                self.invalid_response(answer)
+            }
         })
     }
 

@@ -252,7 +252,9 @@ async fn read(
             return Ok(LinearizableResult::Unmeasured(format!("{address} accepts no logins: {why}")));
         }
     };
-    let (keyspace, table, column) = (&canary.keyspace, &canary.table, &canary.column);
+    let keyspace = &canary.keyspace;
+    let table = &canary.table;
+    let column = &canary.column;
     let question = format!(
         "SELECT \"{column}\" FROM \"{keyspace}\".\"{table}\" WHERE \"{column}\" = {}",
         fastrand::i32(0..ROWS)

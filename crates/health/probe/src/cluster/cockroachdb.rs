@@ -104,7 +104,8 @@ fn metrics(text: &str) -> Metrics {
 /// Turns metrics into facts; `None` if they are not those of a CockroachDB node.
 fn facts(place: &str, text: &str) -> Option<PeerFacts> {
     let Metrics { live, ranges, unavailable, underreplicated } = metrics(text);
-    let (live, total) = (live?, ranges?);
+    let live = live?;
+    let total = ranges?;
     let shards = Shards {
         scope: ShardScope::Own,
         total,

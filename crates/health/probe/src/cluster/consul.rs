@@ -133,7 +133,8 @@ mod tests {
     use super::*;
 
     fn with_api<T>(of: impl FnOnce(&Api<'_>) -> T) -> T {
-        let (net, options) = (Net::new(), ConsulOptions::default());
+        let net = Net::new();
+        let options = ConsulOptions::default();
         let base = "http://consul.example:8500".parse().unwrap();
         of(&api(&net, &options, &base))
     }

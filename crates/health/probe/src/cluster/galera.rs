@@ -75,13 +75,14 @@ fn facts(status: &BTreeMap<String, String>, variables: &BTreeMap<String, String>
     let text = |name: &str| status.get(name).map(String::as_str);
     let number = |name: &str| text(name)?.parse::<u64>().ok();
     let primary = text("wsrep_cluster_status")? == "Primary";
-    let view = match primary {
-        true => Some(ComponentView {
+    let view = if primary {
+        Some(ComponentView {
             number: number("wsrep_cluster_conf_id")?,
             name: String::new(),
             size: usize::try_from(number("wsrep_cluster_size")?).ok()?,
-        }),
-        false => None,
+        })
+    } else {
+        None
     };
     let rejects = variables.get("wsrep_reject_queries").is_some_and(|which| which != "NONE");
     Some(ComponentFacts {

@@ -46,10 +46,7 @@ pub(super) async fn status(
     let topics: Vec<&Topic> =
         metadata.topics.iter().filter(|topic| topic.error == 0 && watched(options, topic)).collect();
     let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
-    let min_isr = match names.is_empty() {
-        true => Vec::new(),
-        false => contact.bound(broker.min_isr(&names)).await??,
-    };
+    let min_isr = if names.is_empty() { Vec::new() } else { contact.bound(broker.min_isr(&names)).await?? };
     let quorum = match contact.bound(broker.quorum()).await {
         Ok(asked) => Some(asked?),
         // The broker answered the earlier requests, so only this one hangs.

@@ -48,7 +48,9 @@ use crate::holding::StreamEnd;
 pub async fn views(net: &Net, cluster: &Cluster, group: &Group, timeout: Duration) -> Vec<NodeView> {
     let mut asking = tokio::task::JoinSet::new();
     for position in 0..group.members.len() {
-        let (net, kind, members) = (net.clone(), cluster.kind.clone(), group.members.clone());
+        let net = net.clone();
+        let kind = cluster.kind.clone();
+        let members = group.members.clone();
         asking.spawn(async move { (position, view(&net, &kind, &members, position, timeout).await) });
     }
     let mut views = vec![crashed(); group.members.len()];
@@ -80,7 +82,10 @@ pub(super) fn leader_stream(
     let (ClusterKind::Etcd(options), NodeView::Answered(Facts::Raft(facts))) = (kind, view) else {
         return None;
     };
-    let url = member.endpoint.url().filter(|_| facts.leader.is_some() && !facts.learner)?;
+    let url = member.endpoint.url()?;
+    if facts.leader.is_none() || facts.learner {
+        return None;
+    }
     Some(Box::pin(etcd::watch::until_leader_lost(net, options.access.clone(), url.clone())))
 }
 

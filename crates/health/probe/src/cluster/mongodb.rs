@@ -65,7 +65,7 @@ async fn ask(
     let (mut session, hello) = greet(contact, net, options, address).await?;
     let mut facts = facts(address, options, &hello).map_err(Failure::rubbish)?;
     let has_users = hello.is("isWritablePrimary") || hello.is("secondary");
-    if let Some(login) = options.login.as_ref().filter(|_| has_users) {
+    if has_users && let Some(login) = options.login.as_ref() {
         log_in(contact, &mut session, login, &hello).await?;
         let status = session.command(contact, "admin", command("replSetGetStatus")).await?;
         with_status(&mut facts, &status);
@@ -190,7 +190,8 @@ fn facts(address: &HostPort, options: &MongodbOptions, hello: &Document) -> Resu
     }
     let set = set.ok_or_else(|| format!("{address} is not a member of a replica set"))?;
     let member = hello.text("me").map_or_else(|| address.to_string(), str::to_owned);
-    let (primary, arbiter) = (hello.is("isWritablePrimary"), hello.is("arbiterOnly"));
+    let primary = hello.is("isWritablePrimary");
+    let arbiter = hello.is("arbiterOnly");
     let last = hello.document("lastWrite");
     let written = last.and_then(|last| last.document("opTime"));
     let majority = last.and_then(|last| last.document("majorityOpTime"));
@@ -201,9 +202,10 @@ fn facts(address: &HostPort, options: &MongodbOptions, hello: &Document) -> Resu
         (false, Some(named)) if named == member => None,
         (false, named) => named.map(str::to_owned),
     };
-    let term = match primary {
-        true => hello.get("electionId").and_then(term_of_election),
-        false => written.and_then(|written| u64::try_from(written.number("t")?).ok()),
+    let term = if primary {
+        hello.get("electionId").and_then(term_of_election)
+    } else {
+        written.and_then(|written| u64::try_from(written.number("t")?).ok())
     };
     Ok(RaftFacts {
         cluster: set.to_owned(),
@@ -212,7 +214,7 @@ fn facts(address: &HostPort, options: &MongodbOptions, hello: &Document) -> Resu
         term_of_log: !primary,
         index,
         applied: index,
-        committed: majority.filter(|_| primary && options.majority_writes).map(position),
+        committed: if primary && options.majority_writes { majority.map(position) } else { None },
         learner: options.without_vote.contains(address),
         electable: names(hello.array("hosts")).map(str::to_owned).collect(),
         cannot_prove: !primary,

@@ -98,7 +98,7 @@ fn facts(state: ServerState, last_move: Option<&(u32, String)>) -> DatabaseFacts
             .source
             .as_ref()
             .is_some_and(|source| source.delay > 0 || !source.filters.is_empty()),
-        source: state.source.filter(|_| role != ServerRole::Writer).map(|source| source.id),
+        source: if role == ServerRole::Writer { None } else { state.source.map(|source| source.id) },
         trouble,
         gtids: Some(state.received),
         ..DatabaseFacts::default()

@@ -164,7 +164,8 @@ fn view(id: &str, size: usize) -> Option<ComponentView> {
 fn transactions(set: &str) -> u64 {
     let of_interval = |interval: &str| match interval.split_once('-') {
         Some((first, last)) => {
-            let (first, last): (u64, u64) = (first.parse().ok()?, last.parse().ok()?);
+            let first: u64 = first.parse().ok()?;
+            let last: u64 = last.parse().ok()?;
             Some(last.checked_sub(first)?.saturating_add(1))
         }
         None => interval.parse::<u64>().ok().map(|_| 1),

@@ -168,7 +168,9 @@ struct Raft {
 impl Raftz {
     fn add_to(&self, facts: &mut RaftFacts) {
         if let Some(raft) = self.0.values().find_map(|groups| groups.get("_meta_")) {
-            (facts.term, facts.index, facts.applied) = (raft.term, raft.committed, raft.applied);
+            facts.term = raft.term;
+            facts.index = raft.committed;
+            facts.applied = raft.applied;
         }
     }
 }
@@ -213,7 +215,10 @@ impl Jsz {
             let of = account.name;
             account.stream_detail.into_iter().filter_map(move |stream| {
                 let replicated = stream.config.is_some_and(|config| config.num_replicas > 1);
-                let group = stream.cluster.filter(|_| replicated)?;
+                let group = stream.cluster?;
+                if !replicated {
+                    return None;
+                }
                 Some((format!("{of}/{}", stream.name), group))
             })
         });
@@ -309,7 +314,8 @@ async fn acknowledged(
     to: &HostPort,
 ) -> Result<LinearizableResult, Failure> {
     const PAYLOAD: &str = "pointsman";
-    let (subject, inbox) = (&publish.subject, format!("_INBOX.pointsman.{:016x}", fastrand::u64(..)));
+    let subject = &publish.subject;
+    let inbox = format!("_INBOX.pointsman.{:016x}", fastrand::u64(..));
     let talk = format!("SUB {inbox} 1\r\nPUB {subject} {inbox} {}\r\n{PAYLOAD}\r\nPING\r\n", PAYLOAD.len());
     wire.send(contact, talk.as_bytes()).await?;
     for _ in 0..LINES_MAX {
@@ -465,8 +471,10 @@ mod tests {
                 r#"{{"name":"Q","cluster":{{"name":"q"{leader},"replicas":[{{"name":"n2","current":{a},"active":{x}}},{{"name":"n3","current":{b},"active":{y}}}]}},"config":{{"num_replicas":{replicas}}}}}"#
             )
         };
-        let (us, them) = (r#","leader":"n1""#, r#","leader":"n2""#);
-        let (on, off) = ((true, 12), (false, 0));
+        let us = r#","leader":"n1""#;
+        let them = r#","leader":"n2""#;
+        let on = (true, 12);
+        let off = (false, 0);
         let counts = |shards: Shards| (shards.total, shards.lost, shards.critical);
         assert_eq!(counts(jsz(&stream(us, 3, [on, on]))), (1, 0, 0));
         assert_eq!(counts(jsz(&stream(us, 3, [on, off]))), (1, 0, 1));

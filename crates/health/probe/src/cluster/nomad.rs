@@ -132,7 +132,8 @@ mod tests {
     use super::*;
 
     fn with_api<T>(of: impl FnOnce(&Api<'_>) -> T) -> T {
-        let (net, options) = (Net::new(), NomadOptions::default());
+        let net = Net::new();
+        let options = NomadOptions::default();
         let base = "http://nomad.example:4646".parse().unwrap();
         of(&api(&net, &options, &base))
     }

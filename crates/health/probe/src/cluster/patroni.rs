@@ -43,22 +43,25 @@ pub(super) async fn status(
     let own: Own = api.json(&answer)?;
     let leads = own.is_primary() && own.is_running();
     // `/config` is answered from memory, unlike `/cluster`: request it first, so that a slow store does not hide it.
-    let config = match own.lacks_synchronous_standby() {
-        true => api.get(&mut contact, "/config").await.ok().and_then(|answer| api.json(&answer).ok()),
-        false => None,
+    let config = if own.lacks_synchronous_standby() {
+        api.get(&mut contact, "/config").await.ok().and_then(|answer| api.json(&answer).ok())
+    } else {
+        None
     };
-    let cluster = match leads || !own.cluster_unlocked {
+    let cluster = if leads || !own.cluster_unlocked {
         // Only from members that can reach the store: without it the answer is an error, comes too late, or
         // is outdated.
-        true => api.get(&mut contact, "/cluster").await.ok().and_then(|answer| api.json(&answer).ok()),
-        false => None,
+        api.get(&mut contact, "/cluster").await.ok().and_then(|answer| api.json(&answer).ok())
+    } else {
+        None
     };
     facts(own, cluster, config).map(Facts::Patroni).ok_or_else(|| api.invalid_response(&answer))
 }
 
 /// Combines the answers. `config` is present only for a primary without a synchronous standby.
 fn facts(own: Own, cluster: Option<Cluster>, config: Option<Config>) -> Option<PatroniFacts> {
-    let (primary, running) = (own.is_primary(), own.is_running());
+    let primary = own.is_primary();
+    let running = own.is_running();
     let commits_may_wait = own.lacks_synchronous_standby() && config.is_none();
     let Own { state, timeline, xlog, replication, pause, .. } = own;
     // Without the `patroni` block this is some other JSON API.

@@ -137,12 +137,12 @@ fn proof(api: &Api<'_>, quorum: &RaftHttpQuorum, answer: &Answer) -> Linearizabl
     if !quorum.status.iter().any(|range| (range.first..=range.last).contains(&status)) {
         return LinearizableResult::Unmeasured(api.complaint(answer, &excerpt(answer)).description);
     }
-    match quorum.expect.as_ref().is_none_or(|text| contains(answer, text)) {
-        true => LinearizableResult::Passed,
-        false if answer.status == StatusCode::OK => {
-            LinearizableResult::Unmeasured(api.invalid_response(answer).description)
-        }
-        false => LinearizableResult::Unmeasured(api.complaint(answer, &excerpt(answer)).description),
+    if quorum.expect.as_ref().is_none_or(|text| contains(answer, text)) {
+        LinearizableResult::Passed
+    } else if answer.status == StatusCode::OK {
+        LinearizableResult::Unmeasured(api.invalid_response(answer).description)
+    } else {
+        LinearizableResult::Unmeasured(api.complaint(answer, &excerpt(answer)).description)
     }
 }
 
@@ -220,7 +220,8 @@ mod tests {
             expect: Some("revision".to_owned()),
             no_quorum: Some("no leader".to_owned()),
         };
-        let (net, options) = (Net::new(), options());
+        let net = Net::new();
+        let options = options();
         let base = "http://ledger.example:80".parse().unwrap();
         let result = |status, body| proof(&api(&net, &options, &base), &quorum, &answer(status, body));
         assert_eq!(result(200, r#"{"revision":7}"#), LinearizableResult::Passed);

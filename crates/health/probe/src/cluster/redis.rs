@@ -115,11 +115,7 @@ fn server_facts(info: &str) -> Option<RedisFacts> {
         linked: fields.get("master_link_status").is_some_and(|status| *status == "up")
             && number("master_sync_in_progress") != Some(1),
         loading: number("loading") == Some(1),
-        offset: match master {
-            true => number("master_repl_offset"),
-            false => number("slave_repl_offset"),
-        }
-        .unwrap_or(0),
+        offset: if master { number("master_repl_offset") } else { number("slave_repl_offset") }.unwrap_or(0),
     })
 }
 

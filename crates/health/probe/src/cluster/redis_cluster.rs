@@ -27,7 +27,8 @@ pub(super) async fn status(
 ) -> Result<Facts, Failure> {
     let tls =
         options.tls.as_ref().map(|tls| TrustFiles { ca: tls.ca.clone(), identity: tls.identity.clone() });
-    let (user, password) = (options.login.user.as_deref(), options.login.password.as_ref());
+    let user = options.login.user.as_deref();
+    let password = options.login.password.as_ref();
     let login = Login { address, user, password, tls: tls.as_ref() };
     let commands: [&[&str]; 2] = [&["CLUSTER", "INFO"], &["CLUSTER", "NODES"]];
     let invalid_response =

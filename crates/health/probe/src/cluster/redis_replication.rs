@@ -19,7 +19,8 @@ pub(super) async fn status(
 ) -> Result<Facts, Failure> {
     let tls = (options.tls.as_ref())
         .map(|access| TrustFiles { ca: access.ca.clone(), identity: access.identity.clone() });
-    let (user, password) = (options.login.user.as_deref(), options.login.password.as_ref());
+    let user = options.login.user.as_deref();
+    let password = options.login.password.as_ref();
     let mut contact = Contact::new(timeout);
     let mut session =
         Session::open(&mut contact, net, &Login { address, user, password, tls: tls.as_ref() }).await?;
@@ -29,8 +30,9 @@ pub(super) async fn status(
 }
 
 fn facts(state: ServerState) -> DatabaseFacts {
-    let (standby, end) = (state.role == ServerRole::Replica, &state.offsets.current);
-    let trouble = state.source.as_ref().and_then(Source::trouble).filter(|_| standby);
+    let standby = state.role == ServerRole::Replica;
+    let end = &state.offsets.current;
+    let trouble = if standby { state.source.as_ref().and_then(Source::trouble) } else { None };
     DatabaseFacts {
         name: if state.source.is_some() { state.run_id.clone() } else { end.id.clone() },
         standby,

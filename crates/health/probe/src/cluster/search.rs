@@ -301,7 +301,8 @@ mod tests {
     }
 
     fn with_api<T>(of: impl FnOnce(&Api<'_>) -> T) -> T {
-        let (net, options) = (Net::new(), SearchOptions::default());
+        let net = Net::new();
+        let options = SearchOptions::default();
         of(&api(&net, &options, &"http://search.example:9200".parse().unwrap()))
     }
 
@@ -310,7 +311,8 @@ mod tests {
     }
 
     fn reported(options: &SearchOptions, state: &str, health: &str) -> RaftFacts {
-        let (own, state) = (read(OWN_OF_N0).unwrap(), read(state).unwrap());
+        let own = read(OWN_OF_N0).unwrap();
+        let state = read(state).unwrap();
         facts(options, own, state, read(health).unwrap()).unwrap()
     }
 

@@ -232,9 +232,10 @@ fn shards(
 ) -> Shards {
     if listed.is_empty() {
         // Each region on these stores has lost one of the replicas that it can spare.
-        let critical = match !down.ids.is_empty() && down.ids.len() >= replication.tolerated_losses() {
-            true => down.replicas.min(total),
-            false => 0,
+        let critical = if !down.ids.is_empty() && down.ids.len() >= replication.tolerated_losses() {
+            down.replicas.min(total)
+        } else {
+            0
         };
         return Shards { scope: ShardScope::Whole, total, critical, ..Shards::default() };
     }

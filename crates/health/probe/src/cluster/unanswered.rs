@@ -6,8 +6,9 @@ use pointsman_io::{Contact, Failure, FailureClass};
 /// What to conclude when the linearizable probe got no answer.
 pub(super) fn unanswered(failure: Failure, contact: &Contact) -> LinearizableResult {
     // A probe hangs only at a member that accepted the connection.
-    match failure.class == FailureClass::Silent && contact.phases.connected.is_some() {
-        true => LinearizableResult::Hung,
-        false => LinearizableResult::Unmeasured(failure.description),
+    if failure.class == FailureClass::Silent && contact.phases.connected.is_some() {
+        LinearizableResult::Hung
+    } else {
+        LinearizableResult::Unmeasured(failure.description)
     }
 }

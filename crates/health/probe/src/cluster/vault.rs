@@ -75,7 +75,13 @@ fn facts(health: Health, reported: Leader) -> RaftFacts {
         (true, _) => named.clone(),
         // The node is just becoming the active node, or ceasing to be it.
         (false, true) => None,
-        (false, false) => named.filter(|_| health.hears_the_active_node()),
+        (false, false) => {
+            if health.hears_the_active_node() {
+                named
+            } else {
+                None
+            }
+        }
     };
     let mut errors = Vec::new();
     if !active && leader.is_none() {
@@ -126,9 +132,10 @@ fn proof(api: &Api<'_>, answer: &Answer) -> LinearizableResult {
         "node is not the leader",
         "leadership lost",
     ];
-    match nobody.iter().any(|text| description.contains(text)) {
-        true => LinearizableResult::NoQuorum(format!("{} says: {description}", api.place())),
-        false => LinearizableResult::Unmeasured(api.complaint(answer, &description).description),
+    if nobody.iter().any(|text| description.contains(text)) {
+        LinearizableResult::NoQuorum(format!("{} says: {description}", api.place()))
+    } else {
+        LinearizableResult::Unmeasured(api.complaint(answer, &description).description)
     }
 }
 
@@ -211,7 +218,8 @@ mod tests {
     }
 
     fn with_api<T>(of: impl FnOnce(&Api<'_>) -> T) -> T {
-        let (net, options) = (Net::new(), VaultOptions::default());
+        let net = Net::new();
+        let options = VaultOptions::default();
         of(&api(&net, &options.access, &"http://vault.example:8200".parse().unwrap()))
     }
 

@@ -192,7 +192,8 @@ impl Alerts {
         since: Mono,
         now: Mono,
     ) -> Finding {
-        let (round, alert_ttl) = (round(rule), alert_ttl(rule));
+        let round = round(rule);
+        let alert_ttl = alert_ttl(rule);
         let stands = |at: Mono| now.since(at) <= alert_ttl;
         let is_recent = |at: Mono| now.since(at) <= round;
         let matches = |labels: &Labels| matchers.iter().all(|matcher| matcher.holds(labels));
@@ -200,7 +201,9 @@ impl Alerts {
         // Latest first: an alert that was not repeated in time is weaker evidence.
         firing.sort_by_key(|(_, firing)| std::cmp::Reverse(firing.at));
         let fresh = firing.iter().filter(|(_, firing)| stands(firing.at)).count();
-        if let Some((labels, first)) = firing.first().filter(|_| fresh > 0) {
+        if let Some((labels, first)) = firing.first()
+            && fresh > 0
+        {
             let more = if fresh > 1 { format!(" (and {} more)", fresh - 1) } else { String::new() };
             return Finding::Fail(format!("{} fires{}{more}", shown(labels), first.describe()));
         }
@@ -212,7 +215,8 @@ impl Alerts {
             ));
         };
         if !stands(heard.at) {
-            let (silent, alert_ttl) = (show_age(now.since(heard.at)), show_span(alert_ttl));
+            let silent = show_age(now.since(heard.at));
+            let alert_ttl = show_span(alert_ttl);
             let fired =
                 firing.first().map_or(String::new(), |(labels, _)| format!("; {} fired then", shown(labels)));
             return Finding::Unknown(format!(
@@ -244,7 +248,8 @@ impl Alerts {
         }
         let listened = now.since(since.max(heard.steady));
         if listened < round {
-            let (listened, round) = (show_age(listened), show_span(round));
+            let listened = show_age(listened);
+            let round = show_span(round);
             return Finding::Unknown(format!(
                 "Alertmanager `{name}` has reported no such alert in {listened}; one that fired before is repeated within {round}"
             ));

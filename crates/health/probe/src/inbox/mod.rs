@@ -106,7 +106,8 @@ impl Inbox {
             before.into_iter().map(|(name, reporter)| (name, reporter.known)).collect();
         for (check, spec) in config.checks.iter() {
             let (CheckKind::Push(push), Some(region)) = (&spec.kind, spec.region) else { continue };
-            let (shown, rule) = (config.checks.name(check).to_string(), push.clone());
+            let shown = config.checks.name(check).to_string();
+            let rule = push.clone();
             let known = before.remove(&push.name).unwrap_or_else(|| Memory::new(now));
             state.checks.insert(check, CheckSource::Reporter(push.name.clone()));
             state.reporters.insert(push.name.clone(), Reporter { check, shown, region, rule, known });
@@ -151,7 +152,9 @@ impl Inbox {
         let shown = reporter.shown.clone();
         counter!("pointsman_push_reports_total", "check" => shown, "says" => message.says.as_str())
             .increment(1);
-        let (check, region, finding) = (reporter.check, reporter.region, reporter.take(&message, now));
+        let check = reporter.check;
+        let region = reporter.region;
+        let finding = reporter.take(&message, now);
         state.arrived.insert(region, now);
         place.send(ProbeReport::Sample(sample(check, finding, true, Duration::ZERO)));
         Ok(())
@@ -228,9 +231,10 @@ impl Inbox {
     /// Records that a notification was refused. `missed`: it presented the right token, so alerts may have been lost.
     pub fn not_notified(&self, name: &str, description: &str, missed: bool, now: Mono) {
         if let Some(feed) = self.state().alertmanagers.get_mut(name) {
-            match missed {
-                true => feed.known.miss(description.to_owned(), now),
-                false => feed.known.refused.note(description, now),
+            if missed {
+                feed.known.miss(description.to_owned(), now);
+            } else {
+                feed.known.refused.note(description, now);
             }
         }
     }

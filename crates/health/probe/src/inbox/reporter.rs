@@ -128,7 +128,8 @@ impl Reporter {
         if !is_over && !is_refused {
             return Validity::Valid;
         }
-        let (silent, ttl) = (show_age(silent), show_span(self.rule.ttl));
+        let silent = show_age(silent);
+        let ttl = show_span(self.rule.ttl);
         let mut description = match &self.known.newest {
             Some(newest) => {
                 format!(

@@ -140,7 +140,8 @@ fn what_is_old_or_too_much_is_refused() {
     while bench.heard().is_some() {}
     bench.say("a", &with(9), 4.0).unwrap();
     assert_eq!(bench.say("c", PASS, 5.0), Err(InboxRefusal::Unexpected));
-    let (wrong, output) = (SecretRef::Env("OLD".to_owned()), PushReport::read(PASS.as_bytes()).unwrap());
+    let wrong = SecretRef::Env("OLD".to_owned());
+    let output = PushReport::read(PASS.as_bytes()).unwrap();
     assert_eq!(bench.inbox.report("a", &wrong, output, at(5.0)), Err(InboxRefusal::Unexpected));
     drop(bench.sender);
     assert_eq!(

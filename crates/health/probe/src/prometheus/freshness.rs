@@ -13,7 +13,8 @@ use super::selectors::{Selector, selectors};
 /// `bound`; `labels` tell the series apart. `None` if the query reads no samples.
 pub(super) fn outdated(query: &str, labels: &BTreeSet<&str>, bound: Duration) -> Option<String> {
     let labels: Vec<_> = labels.iter().map(|name| label(name)).collect();
-    let (by, bound) = (labels.join(", "), bound.as_millis());
+    let by = labels.join(", ");
+    let bound = bound.as_millis();
     let each = selectors(query).into_iter().map(|Selector { series, range, shift }| {
         let read = match range {
             Some(range) => format!("count_over_time({series}[{range}] {shift})"),
@@ -43,9 +44,10 @@ pub(super) fn ages(query: &str) -> Option<String> {
 
 /// Writes a label name as PromQL lists it, in quotes if necessary.
 fn label(name: &str) -> String {
-    match name.bytes().all(|letter| letter.is_ascii_alphanumeric() || letter == b'_') {
-        true => name.to_owned(),
-        false => serde_json::Value::from(name).to_string(),
+    if name.bytes().all(|letter| letter.is_ascii_alphanumeric() || letter == b'_') {
+        name.to_owned()
+    } else {
+        serde_json::Value::from(name).to_string()
     }
 }
 

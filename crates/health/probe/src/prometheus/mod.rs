@@ -150,7 +150,8 @@ impl Found {
             old.metric.iter().all(|(name, value)| series.metric.get(name) == Some(value))
         };
         self.series.retain(|series| !old.iter().any(|old| speaks_of(old, series)));
-        let (left, bound) = (self.series.len(), show_span(bound));
+        let left = self.series.len();
+        let bound = show_span(bound);
         if left == 0 && !old.is_empty() {
             return Err(format!(
                 "no sample is newer than {bound} (`stale_after`): its target is gone, or is scraped less often"
@@ -219,9 +220,8 @@ fn judge(check: &PrometheusCheck, Found { series, note, .. }: Found) -> Result<F
             values.push((value, one));
         }
     }
-    let finding = |failed: bool, description: String| match failed {
-        true => Finding::Fail(description + &note),
-        false => Finding::Pass(description + &note),
+    let finding = |failed: bool, description: String| {
+        if failed { Finding::Fail(description + &note) } else { Finding::Pass(description + &note) }
     };
     let order = |a: f64, b: f64| match check.beyond {
         Beyond::Above(_) => a > b,

@@ -73,7 +73,8 @@ pub(super) fn selectors(query: &str) -> Vec<Selector<'_>> {
                 if let Some(matchers) =
                     next.filter(|next| next.kind == Kind::Braces && token.kind == Kind::Word)
                 {
-                    (at, end) = (at + 1, matchers.end());
+                    at += 1;
+                    end = matchers.end();
                 }
                 let series = &query[token.at..end];
                 let brackets = tokens.get(at).filter(|next| next.kind == Kind::Brackets);

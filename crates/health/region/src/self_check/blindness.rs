@@ -19,10 +19,8 @@ impl SelfCheckState {
                 self.blind.is_some()
             }
             Some(mut blind) => {
-                blind.back = match self.sees_enough(blind.since, blind.all) {
-                    true => blind.back.or(Some(now)),
-                    false => None,
-                };
+                blind.back =
+                    if self.sees_enough(blind.since, blind.all) { blind.back.or(Some(now)) } else { None };
                 // Enough must answer for as long as it takes to probe every target once.
                 let over = blind.back.is_some_and(|back| now.since(back) >= self.together);
                 if !over {

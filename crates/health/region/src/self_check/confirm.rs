@@ -99,9 +99,10 @@ impl SelfCheckState {
         let Some(own) = self.owner_of(source) else { return false };
         let others = self.domains.iter().enumerate().filter(|(id, _)| self.targets.can_confirm(*id, own));
         // The remaining anchors do not count if their quorum was lost long ago.
-        let anchors = self.anchors().filter(|_| self.anchors_decide(ended));
-        let others = others.map(|(_, domain)| domain.heard).chain(anchors.map(|state| state.answered));
-        others.flatten().any(|at| at >= ended)
+        let is_recent = |at: Option<Mono>| at.is_some_and(|at| at >= ended);
+        let anchor_answered =
+            self.anchors_decide(ended) && self.anchors().any(|state| is_recent(state.answered));
+        anchor_answered || others.map(|(_, domain)| domain.heard).any(is_recent)
     }
 
     /// Whether a silence counts by now: it is the target's own, or no other failure domain could confirm it for as

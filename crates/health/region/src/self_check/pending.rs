@@ -72,10 +72,12 @@ impl SelfCheckState {
         }
         // A middlebox may answer in an anchor's place, so only a pass counts as the anchor's answer.
         let answered = if self.is_anchor(source) || is_indirect { passes } else { sample.heard };
-        let echo = match answered {
-            false => ProbeEcho::Silence,
-            true if fails => ProbeEcho::Failure,
-            true => ProbeEcho::Answer,
+        let echo = if !answered {
+            ProbeEcho::Silence
+        } else if fails {
+            ProbeEcho::Failure
+        } else {
+            ProbeEcho::Answer
         };
         let was_dark = self.is_dark(source);
         // A reporter that has never had a result, such as an Alertmanager in its first hours, is not silent.
@@ -161,10 +163,12 @@ impl SelfCheckState {
             let views = group.members.iter().zip(&round.views);
             let mut views = views.filter(|(member, _)| member.region == region).map(|(_, view)| view);
             let is_indirect = self.is_indirect(source);
-            let echo = match is_indirect {
-                true if views.any(passed) => ProbeEcho::Answer,
-                true => ProbeEcho::Silence,
-                false => echo_of(views),
+            let echo = if !is_indirect {
+                echo_of(views)
+            } else if views.any(passed) {
+                ProbeEcho::Answer
+            } else {
+                ProbeEcho::Silence
             };
             self.record(source, echo, started, now);
             match echo {

@@ -90,7 +90,7 @@ impl TargetState {
             (Some(heard), Some(answered)) => heard.since(answered) <= CHRONIC,
             (Some(_), None) => false,
         };
-        self.since.filter(|_| is_credible && self.silences >= self.target.fall)
+        if is_credible && self.silences >= self.target.fall { self.since } else { None }
     }
 
     /// Failures that are enough for a verdict, but may come from a middlebox.

@@ -58,8 +58,9 @@ fn self_check(regions: &[String]) -> SelfCheckState {
 
 #[test]
 fn indirect_reports_need_confirmation_and_confirm_only_where_nothing_else_is_probed() {
-    let (asked, other, indirect) =
-        (ProbeSource::Check(CheckId(0)), ProbeSource::Check(CheckId(1)), ProbeSource::Check(CheckId(2)));
+    let asked = ProbeSource::Check(CheckId(0));
+    let other = ProbeSource::Check(CheckId(1));
+    let indirect = ProbeSource::Check(CheckId(2));
     for reported_region in [reported_region("z"), push("z")] {
         let mut self_check =
             self_check(&[region("a", "192.0.2.1:80"), region("b", "192.0.2.2:80"), reported_region]);
@@ -282,7 +283,8 @@ fn without_anchors(
         let own = config.checks.iter().filter(move |(_, check)| check.region.is_none() == anchors);
         own.map(|(id, _)| ProbeSource::Check(id)).collect::<Vec<_>>()
     };
-    let (anchors, targets) = (of(true), of(false));
+    let anchors = of(true);
+    let targets = of(false);
     for second in (5..seconds).step_by(5) {
         for (n, anchor) in anchors.iter().enumerate() {
             let echo = if second > 60 && n < 2 { ProbeEcho::Silence } else { ProbeEcho::Answer };
@@ -385,7 +387,8 @@ fn a_site_that_is_cut_off_waits_for_the_reports_of_others() {
     let mut self_check = self_check(&[region("a", "192.0.2.1:80"), slow]);
     let [a, z] = [0, 1].map(|check| ProbeSource::Check(CheckId(check)));
     for second in (5..200).step_by(5) {
-        let (is_cut_off, ttl) = (second > 62, Duration::from_secs(30));
+        let is_cut_off = second > 62;
+        let ttl = Duration::from_secs(30);
         self_check.record(
             a,
             if is_cut_off { ProbeEcho::Silence } else { ProbeEcho::Answer },

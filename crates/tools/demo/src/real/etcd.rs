@@ -83,7 +83,8 @@ impl Etcd {
             .map(|(n, member)| format!("{}={}", name(n), url(member.peer)))
             .collect();
         let member = &self.members[number];
-        let (client, peer) = (url(member.client), url(member.peer));
+        let client = url(member.client);
+        let peer = url(member.peer);
         let mut etcd = command(&self.binary, None);
         etcd.args(["--name", &name(number), "--data-dir"])
             .arg(directory.path().join(name(number)))

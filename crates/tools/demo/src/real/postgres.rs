@@ -161,7 +161,8 @@ impl Servers {
     pub async fn crash(&self, region: Region) -> Result<(), String> {
         const ORDERS: &str = "SELECT count(*) FROM orders";
         let _no_writes = self.sessions.lock().await;
-        let (orders, until) = (self.count(region, ORDERS, &[]).await?, Clock.deadline(START_MAX));
+        let orders = self.count(region, ORDERS, &[]).await?;
+        let until = Clock.deadline(START_MAX);
         while self.count(region.other(), ORDERS, &[]).await? < orders {
             until.sleep(POLL_EVERY).await.map_err(|_| "the standby does not catch up")?;
         }
@@ -283,10 +284,13 @@ impl Servers {
     }
 
     async fn start_agent(&self, region: Region) -> Result<Agent, String> {
-        let (home, data, programs) = (self.home(region), self.data(region), &self.tools.postgres);
+        let home = self.home(region);
+        let data = self.data(region);
+        let programs = &self.tools.postgres;
         let passfile =
             self.root().join("pgpass").to_string_lossy().replace('\\', "\\\\").replace('\'', "\\'");
-        let (control, login) = (programs.join("pg_ctl"), format!("user=repl passfile='{passfile}'"));
+        let control = programs.join("pg_ctl");
+        let login = format!("user=repl passfile='{passfile}'");
         let file = format!(
             "cluster: petstore-db
 server: 127.0.0.1:{}

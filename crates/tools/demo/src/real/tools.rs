@@ -83,7 +83,8 @@ fn run_as() -> Result<Option<(u32, u32)>, String> {
 fn ids(users: &str, name: &str) -> Option<(u32, u32)> {
     let line = users.lines().find(|line| line.split(':').next() == Some(name))?;
     let mut numbers = line.split(':').skip(2);
-    let (user, group) = (numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?);
+    let user = numbers.next()?.parse().ok()?;
+    let group = numbers.next()?.parse().ok()?;
     (user != 0).then_some((user, group))
 }
 

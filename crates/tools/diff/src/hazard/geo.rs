@@ -24,8 +24,11 @@ fn upset_latency_map(
     old: &GeoWorld,
     new: &GeoWorld,
 ) -> Option<ChangeHazard> {
-    let (file, old, new) = (config.geo.latency.as_ref()?, old.latency_map()?, new.latency_map()?);
-    let (before, (removed, moved)) = (old.entries().len(), old.removed_and_moved(new));
+    let file = config.geo.latency.as_ref()?;
+    let old = old.latency_map()?;
+    let new = new.latency_map()?;
+    let before = old.entries().len();
+    let (removed, moved) = old.removed_and_moved(new);
     if !limits.is_exceeded(removed + moved, before) {
         return None;
     }

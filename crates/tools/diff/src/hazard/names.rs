@@ -83,7 +83,10 @@ impl Effects {
         judge(removal, "removes", &self.removed, &[])
             .or_else(|| judge(HazardKind::LostTypes, "removes record types from", &self.lost_types, &[]))
             .or_else(|| {
-                let names = Some(&self.changed).filter(|_| self.old_values.len() > ORDINARY_VALUES_MAX)?;
+                let names = Some(&self.changed)?;
+                if (self.old_values.len() <= ORDINARY_VALUES_MAX) {
+                    return None;
+                }
                 judge(
                     HazardKind::ChangedRecords,
                     "replaces records of",

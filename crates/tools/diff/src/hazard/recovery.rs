@@ -49,7 +49,8 @@ pub(super) fn hazard(old: &Setup, new: &Setup) -> Option<ChangeHazard> {
     let abandoned = abandoned.into_iter().filter(|name| survived(name, &|it| it.lost.writer_of.is_none()));
     worse.extend(abandoned.map(|name| (name, format!("no workflow with a trigger dials {name}"))));
 
-    let (names, why) = (Vec::from_iter(worse.keys().copied()), worse.values().next()?);
+    let names = Vec::from_iter(worse.keys().copied());
+    let why = worse.values().next()?;
     let description =
         format!("{} will not recover from an outage with this configuration: {why}", listed(&names));
     Some(ChangeHazard::new(

@@ -176,7 +176,10 @@ fn new_warnings(change: ZoneChange<'_>, limits: ReloadGuard, group: &Group<'_>) 
             }
         }
     }
-    let first = new.first().filter(|_| new.len() >= limits.min_names)?;
+    let first = new.first()?;
+    if (new.len() < limits.min_names) {
+        return None;
+    }
     let description = format!("{} has at least {} new warnings, such as: {first}", group.cause, new.len());
     Some(ChangeHazard::new(HazardKind::NewWarnings, description, new.concat().as_bytes(), group.place))
 }

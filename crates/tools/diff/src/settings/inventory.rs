@@ -514,7 +514,8 @@ impl<'a> Inventory<'a> {
             token,
             place: _,
         } = use_;
-        let (config, name) = (self.config, &workflow.name);
+        let config = self.config;
+        let name = &workflow.name;
         let region =
             |label, region: Option<RegionId>| optional(label, region.map(|id| config.regions.name(id)));
         let fields = vec![

@@ -56,7 +56,8 @@ pub(crate) fn changes(
     answers: &[AnswerChange],
     groups: &Groups<'_>,
 ) -> Vec<SettingChange> {
-    let (before, after) = (Inventory::of(old, new).items, Inventory::of(new, old).items);
+    let before = Inventory::of(old, new).items;
+    let after = Inventory::of(new, old).items;
     let mut visible: HashMap<&str, BTreeSet<&str>> = HashMap::new();
     for change in answers {
         let variants = change.before.variants().iter().chain(change.after.variants());
@@ -69,7 +70,7 @@ pub(crate) fn changes(
         let (section, name) = key;
         let (edit, details) = match (before.get(key), after.get(key)) {
             (Some(before), Some(after)) => {
-                let visible = visible.get(name.as_str()).filter(|_| *section == Section::Service);
+                let visible = if *section == Section::Service { visible.get(name.as_str()) } else { None };
                 (Edit::Changed, details(before, after, visible, files))
             }
             (Some(_), None) => (Edit::Removed, Vec::new()),

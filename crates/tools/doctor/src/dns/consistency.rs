@@ -13,7 +13,8 @@ use crate::{Diagnosis, Kind};
 
 /// Whether all servers that serve the zone have the same serial, keys and answers.
 pub fn consistency(survey: &Survey) -> Vec<Diagnosis> {
-    let (expected, zone) = (&survey.expected, &survey.expected.zone);
+    let expected = &survey.expected;
+    let zone = &survey.expected.zone;
     let mut serials: Vec<_> =
         survey.servers.iter().filter_map(|it| Some((it.serial(zone)?, it.to_string()))).collect();
     if serials.is_empty() {
@@ -52,11 +53,12 @@ fn answers(
     nth: usize,
     Question { name, rtype, switched_by, varies }: &Question,
 ) -> Vec<Diagnosis> {
-    let (mut found, mut answers) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut answers = Vec::new();
     for server in &survey.servers {
         match server.answers.get(nth) {
             Some(Ok(response)) if response.rcode() == Rcode::NOERROR => {
-                answers.push((response.answer(name), server.to_string()))
+                answers.push((response.answer(name), server.to_string()));
             }
             Some(Ok(response)) => found.push(Diagnosis::new(
                 Error,
@@ -73,10 +75,12 @@ fn answers(
     }
     // Each site follows its own checks, but all sites must follow a workflow.
     let severity = if *switched_by == SwitchedBy::Workflow { Error } else { Warning };
-    found.extend(difference(answers, String::clone).filter(|_| !varies).map(|how| {
+    if !varies {
+        found.extend(difference(answers, String::clone).map(|how| {
         let fix = format!("give all sites the same files and a link to etcd; `pointsman explain {}` at each site shows its reason", pointsman_workflow::quoted(&name.to_string()));
         Diagnosis::new(severity, Kind::AnswersDiffer, format!("the answers for {name} {rtype} differ: {how}"), fix)
     }));
+    }
     found
 }
 

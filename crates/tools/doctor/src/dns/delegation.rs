@@ -27,7 +27,8 @@ pub fn delegation(survey: &Survey) -> Vec<Diagnosis> {
 
 fn referral(expected: &Expected, response: &Response) -> Option<Vec<Diagnosis>> {
     let zone = &expected.zone;
-    let (listed, own) = (response.name_servers(zone), &expected.name_servers);
+    let listed = response.name_servers(zone);
+    let own = &expected.name_servers;
     match (listed.is_empty(), response.is_authoritative()) {
         (true, false) => return None,
         (true, true) => {
@@ -87,7 +88,9 @@ fn glue(expected: &Expected, host: &Name, response: &Response) -> Vec<Diagnosis>
             ),
         )
     });
-    let missing = own.difference(&glue).filter(|_| host.is_at_or_under(&expected.zone)).map(|address| {
+    let needed =
+        if host.is_at_or_under(&expected.zone) { own.difference(&glue).collect() } else { Vec::new() };
+    let missing = needed.into_iter().map(|address| {
         let message = format!("the parent lacks the glue {address} for {host}");
         Diagnosis::new(
             if glue.is_empty() { Error } else { Warning },
@@ -101,9 +104,9 @@ fn glue(expected: &Expected, host: &Name, response: &Response) -> Vec<Diagnosis>
 
 /// The records that delegate the zone to one server.
 fn records(expected: &Expected, host: &Name) -> Vec<String> {
-    let glue = expected.name_servers[host].iter().flatten().filter(|_| host.is_at_or_under(&expected.zone));
+    let glue = if host.is_at_or_under(&expected.zone) { expected.name_servers[host].as_ref() } else { None };
     std::iter::once(format!("{} NS {host}", expected.zone))
-        .chain(glue.map(|address| address_record(host, address)))
+        .chain(glue.into_iter().flatten().map(|address| address_record(host, address)))
         .collect()
 }
 

@@ -75,7 +75,10 @@ impl Response {
 
     /// The zone's serial, if the response is authoritative.
     pub fn serial(&self, zone: &Name) -> Option<u32> {
-        soa_serial(self.data(zone, RecordType::SOA).first().filter(|_| self.is_authoritative())?)
+        if !self.is_authoritative() {
+            return None;
+        }
+        soa_serial(self.data(zone, RecordType::SOA).first()?)
     }
 
     /// The answer for a name, as text.

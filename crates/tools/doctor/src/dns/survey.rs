@@ -79,7 +79,8 @@ impl Survey {
         rule: impl Fn(&Response) -> Option<Vec<Diagnosis>>,
     ) -> Vec<Diagnosis> {
         let zone = &self.expected.zone;
-        let (mut judged, mut failures) = (Vec::new(), Vec::from_iter(self.parents.as_ref().err().cloned()));
+        let mut judged = Vec::new();
+        let mut failures = Vec::from_iter(self.parents.as_ref().err().cloned());
         for parent in self.parents.iter().flatten() {
             match reply(parent).as_ref().map(&rule) {
                 Ok(Some(findings)) => judged.push((parent.address, findings)),
@@ -98,11 +99,10 @@ impl Survey {
         let mut found = Vec::new();
         for (address, findings) in &judged {
             found.extend(findings.iter().map(|finding| {
-                match judged.iter().all(|(_, other)| other.contains(finding)) {
-                    true => finding.clone(),
-                    false => {
-                        Diagnosis { message: format!("at {address}, {}", finding.message), ..finding.clone() }
-                    }
+                if judged.iter().all(|(_, other)| other.contains(finding)) {
+                    finding.clone()
+                } else {
+                    Diagnosis { message: format!("at {address}, {}", finding.message), ..finding.clone() }
                 }
             }));
         }

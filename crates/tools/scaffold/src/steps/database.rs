@@ -98,7 +98,8 @@ impl Blueprint {
 
     /// The agents come before the sites, which would otherwise report them as missing.
     pub(super) fn prepare_hosts(&self, database: &DatabaseServers, files: &[File]) -> Vec<UserStep> {
-        let (agents, mut steps) = (self.agents(), Vec::new());
+        let agents = self.agents();
+        let mut steps = Vec::new();
         let user = if database.system == System::Postgres { "postgres" } else { "mysql" };
         for server in &database.servers {
             let agent = agents.iter().find(|it| it.server.address == server.address);

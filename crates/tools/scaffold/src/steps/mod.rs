@@ -60,7 +60,9 @@ impl Blueprint {
             steps.extend((!self.answers.etcd.endpoints.is_empty()).then(|| self.prepare_sites()));
             steps.extend(self.answers.sites().map(|site| self.start(site, files)));
         }
-        if let Some(database) = self.database().filter(|_| self.has_guards()) {
+        if let Some(database) = self.database()
+            && self.has_guards()
+        {
             steps.extend(database.servers.iter().map(|server| self.install_guard(database, server)));
         }
         let delegate = format!(
@@ -123,9 +125,10 @@ impl Blueprint {
 
     fn prepare_sites(&self) -> UserStep {
         let settings = etcd::settings(&self.answers.etcd, self.answers.sites().count());
-        let place = match self.answers.has_several_sites() {
-            true => "Copy this directory to the other sites. Run an etcd member at each",
-            false => "Run etcd at the site",
+        let place = if self.answers.has_several_sites() {
+            "Copy this directory to the other sites. Run an etcd member at each"
+        } else {
+            "Run etcd at the site"
         };
         let mut text = format!("{place}, with --auto-compaction-retention=1h.");
         if self.has_guards() {
@@ -139,7 +142,8 @@ impl Blueprint {
 
     /// This moves real clients, so it follows the check of the installation.
     fn point_name_to_service(&self) -> Option<UserStep> {
-        let (name, service) = (&self.answers.name, &self.service);
+        let name = &self.answers.name;
+        let service = &self.service;
         let text = format!("Once that check passes, replace the records of {name} with this one.");
         let content = Some(format!("{name}. 300 IN CNAME {service}.\n"));
         (name != service).then(|| UserStep { content, ..UserStep::manual(text) })

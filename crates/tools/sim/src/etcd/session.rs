@@ -94,7 +94,10 @@ impl Session {
 
     /// The number of the connection, and the revision up to which it has reported changes; `None` if there is none.
     pub fn watches_from(&self) -> Option<(u64, u64)> {
-        Some(self.connection).zip(self.feed.position().filter(|_| matches!(self.link, Link::Up(_))))
+        if !matches!(self.link, Link::Up(_)) {
+            return None;
+        }
+        Some(self.connection).zip(self.feed.position())
     }
 
     /// Accepts the daemon's work for the store.
@@ -142,8 +145,8 @@ impl Session {
             self.began = now;
             let keys = self.feed.witnesses().into_iter().map(|(key, then)| (key.to_owned(), then.cloned()));
             let witnesses = self.feed.position().zip(Some(keys.collect()));
-            let (Leader { site, instance }, replaces) =
-                (self.feed.own().clone(), self.feed.may_replace_namesake());
+            let Leader { site, instance } = self.feed.own().clone();
+            let replaces = self.feed.may_replace_namesake();
             self.link = Link::Begins(self.asked + 1);
             self.ask(
                 Ask::Begin { witnesses, lease: self.lease.map(|(id, _)| id), site, instance, replaces },
@@ -164,7 +167,8 @@ impl Session {
         if streams.heard < streams.sent && now.since(streams.sent) >= beat {
             return self.failed("it does not answer any more", now);
         }
-        (streams.sent, streams.beat) = (now, now + beat);
+        streams.sent = now;
+        streams.beat = now + beat;
         self.out.polls.push(now + beat);
         if let Some((lease, _)) = self.lease {
             self.ask(Ask::Keep { lease }, now);
@@ -177,14 +181,15 @@ impl Session {
         if now < self.again {
             return self.out.polls.push(self.again);
         }
-        let (owns, writes, campaigns) =
-            (streams.own.is_some(), streams.write.is_some(), streams.campaign.is_some());
+        let owns = streams.own.is_some();
+        let writes = streams.write.is_some();
+        let campaigns = streams.campaign.is_some();
         if !owns && !self.own.is_empty() {
             let changes: Changes = self.own.clone().into_iter().take(OWN_MAX).collect();
             let id = self.ask(Ask::Own { lease, changes: changes.clone() }, now);
             self.streams(|streams| streams.own = Some((id, changes)));
         }
-        if let Some(attempt) = self.feed.unsent().filter(|_| !writes).cloned() {
+        if !writes && let Some(attempt) = self.feed.unsent().cloned() {
             let id = self.ask(Ask::Write { attempt: attempt.clone(), decided: self.decided }, now);
             self.streams(|streams| streams.write = Some((id, attempt)));
         }
@@ -274,7 +279,7 @@ impl Session {
         if let Link::Begins(begins) = self.link {
             match answer {
                 Ok(Answer::Begun { lease, content, claimed }) if begins == id => {
-                    self.begun(lease, content, claimed, now)
+                    self.begun(lease, content, claimed, now);
                 }
                 Ok(_) => {}
                 Err(why) => self.failed(&why, now),
@@ -292,7 +297,7 @@ impl Session {
         } else if let Some((_, attempt)) = streams.write.take_if(|(write, _)| *write == id) {
             match answer {
                 Ok(Answer::Written(head)) => {
-                    self.out.events.extend(self.feed.answered(&attempt, head.as_deref()))
+                    self.out.events.extend(self.feed.answered(&attempt, head.as_deref()));
                 }
                 Err(why) if self.feed.unsent() == Some(&attempt) => {
                     self.tell(SharedEvent::Trouble(Some(why)));
@@ -307,13 +312,12 @@ impl Session {
         } else if let Ok(Answer::Kept(there)) = answer {
             streams.heard = now;
             let until = streams.sent + self.lease_lasts;
-            match there {
-                true => self.lease = self.lease.map(|(id, _)| (id, until)),
-                false => {
-                    self.lease = None;
-                    self.lose("the lease has ended");
-                    self.behind(now);
-                }
+            if there {
+                self.lease = self.lease.map(|(id, _)| (id, until));
+            } else {
+                self.lease = None;
+                self.lose("the lease has ended");
+                self.behind(now);
             }
         }
         self.send(now);

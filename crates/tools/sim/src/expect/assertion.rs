@@ -114,11 +114,13 @@ impl Progress {
 impl Assertion {
     /// Adds an error to `failures` if the assertion fails, or to `errors` if it cannot be checked.
     pub fn check(&self, played: &Played, failures: &mut Diagnostics, errors: &mut Diagnostics) {
-        let (setup, history) = (played.daemon().setup(), &played.history);
+        let setup = played.daemon().setup();
+        let history = &played.history;
         let config = &*setup.config;
         let (expected, found) = match &self.fact {
             Fact::Answers { service: id, client, expected } => {
-                let (name, service) = (config.services.name(*id), &config.services[*id]);
+                let name = config.services.name(*id);
+                let service = &config.services[*id];
                 let is_in_view = |client| {
                     let mut names = service.names.iter().map(|(name, _)| name.to_string());
                     let explain = |name: String| {

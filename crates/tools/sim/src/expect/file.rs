@@ -75,7 +75,8 @@ pub(super) fn read(source: &Arc<SourceText>, setup: &Setup) -> Result<Vec<Scenar
     if file.scenarios.is_empty() {
         diagnostics.error(&file.scenarios.place, "the file has no scenario, so it tests nothing");
     }
-    let (mut scenarios, mut names) = (Vec::new(), BTreeSet::new());
+    let mut scenarios = Vec::new();
+    let mut names = BTreeSet::new();
     for ScenarioSpec { name, lose, expect } in file.scenarios.value {
         if !names.insert(name.value.clone()) {
             diagnostics.error(&name.place, "another scenario has this name");
@@ -141,7 +142,8 @@ fn answers_fact(
         return wrong(&name.place, no_such("service", name, &services.names().collect::<Vec<_>>()));
     };
     let client = client.map(|it| it.parse::<Prefix>().map_err(|why| (it.place.clone(), why.to_string())));
-    let (service, expected) = (&services[id], expected_answers(setup, id, answers)?);
+    let service = &services[id];
+    let expected = expected_answers(setup, id, answers)?;
     let is_never_empty = matches!(service.all_down, AllDown::ServeAll | AllDown::ServeFirst);
     let can_shrink = !service.pools.is_empty() && matches!(expected, Answers::Addresses(_));
     let is_expected = |region| expected.like(service, &[region], &Default::default()) == expected;
@@ -153,8 +155,10 @@ fn answers_fact(
 
 fn expected_answers(setup: &Setup, id: ServiceId, answers: &[Placed<String>]) -> Bound<Answers> {
     let config = &setup.config;
-    let (name, service) = (config.services.name(id), &config.services[id]);
-    let (mut regions, mut expected) = (BTreeSet::new(), BTreeSet::new());
+    let name = config.services.name(id);
+    let service = &config.services[id];
+    let mut regions = BTreeSet::new();
+    let mut expected = BTreeSet::new();
     for answer in answers {
         match (answer.parse::<IpAddr>(), config.regions.id(answer).filter(|it| service.regions.contains(it)))
         {
@@ -205,7 +209,8 @@ fn workflow_fact(setup: &Setup, name: &Placed<String>, is: &Placed<String>) -> B
     let Some(position) = names.iter().position(|known| *known == name.value) else {
         return wrong(&name.place, no_such("workflow", name, &names));
     };
-    let (progress, use_) = (one_of(is, &Progress::ALL, Progress::as_str)?, &setup.config.workflows[position]);
+    let progress = one_of(is, &Progress::ALL, Progress::as_str)?;
+    let use_ = &setup.config.workflows[position];
     if progress == Progress::NotStarted && use_.when.is_empty() && use_.returns.is_empty() {
         return wrong(&name.place, format!("{} has no `when`, so this cannot fail", name.value));
     }

@@ -34,7 +34,8 @@ pub fn test(
     setup: &Arc<Setup>,
     now: Timestamp,
 ) -> Result<Vec<Tested>, Diagnostics> {
-    let (mut tested, mut errors) = (Vec::new(), Diagnostics::default());
+    let mut tested = Vec::new();
+    let mut errors = Diagnostics::default();
     for scenario in file::read(source, setup)? {
         let last = scenario.assertions.iter().map(|it| it.until.unwrap_or(it.from)).max().unwrap_or_default();
         let played = match play(setup, Start::Healthy(now), (&scenario.losses, &Default::default()), last) {

@@ -128,7 +128,8 @@ impl Damaged {
                     facts.good_replicas = letters.matches('r').count();
                 }
                 NodeView::Answered(Facts::Redis(facts)) => {
-                    (facts.run_id, facts.linked) = (position.to_string(), has_master);
+                    facts.run_id = position.to_string();
+                    facts.linked = has_master;
                 }
                 NodeView::Answered(Facts::Sentinel(facts)) => facts.down = !has_master,
                 _ => {}
@@ -176,7 +177,7 @@ impl Damaged {
         let change = match op.role {
             DatabaseRole::Writer => {
                 takes = takes.max(waits);
-                candidate.filter(|_| writer.is_none()).map(|node| (node, MemberState::Leads))
+                if writer.is_none() { candidate.map(|node| (node, MemberState::Leads)) } else { None }
             }
             _ => writer.map(|node| (node, MemberState::Fenced)),
         };
@@ -200,7 +201,8 @@ fn unreachable(region: &str) -> Outcome {
 
 impl Surroundings for Damaged {
     fn sample(&mut self, config: &Config, id: CheckId, now: Mono) -> (Duration, Sample) {
-        let (check, sample) = (&config.checks[id], self.world.sample(config, id));
+        let check = &config.checks[id];
+        let sample = self.world.sample(config, id);
         let lost = check.region.and_then(|region| self.regions.get(&region)).or(self.addresses.get(&id));
         if lost.is_none_or(|at| now.since(*at) < notices_after(check)) {
             return (Duration::ZERO, sample);

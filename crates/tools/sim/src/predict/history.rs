@@ -153,9 +153,9 @@ pub(super) fn same_picks(service: &Service, one: &Choice, other: &Choice) -> boo
 pub(super) fn describe_choice(config: &Config, service: &Service, choice: &Choice) -> String {
     let describe = |regions: Vec<(String, Option<u32>)>| {
         let is_shared = regions.len() > 1;
-        let each = regions.into_iter().map(|(region, share)| match share.filter(|_| is_shared) {
-            Some(share) => format!("{region} {share}"),
-            None => region,
+        let each = regions.into_iter().map(|(region, share)| match share {
+            Some(share) if is_shared => format!("{region} {share}"),
+            _ => region,
         });
         let is_error = choice.outcomes.iter().any(|outcome| outcome.pick == Pick::Servfail);
         let text = each.collect::<Vec<_>>().join(" + ");
@@ -210,7 +210,8 @@ fn trigger_of(daemon: &Daemon, workflow: usize, now: Mono) -> (WorkflowState, St
 impl History {
     pub fn new(simulation: &Simulation, observer: usize) -> Self {
         let daemon = &simulation.sites[observer].daemon;
-        let (setup, zero) = (daemon.setup(), simulation.now.mono);
+        let setup = daemon.setup();
+        let zero = simulation.now.mono;
         let workflows = (0..setup.workflows.len()).map(|workflow| trigger_of(daemon, workflow, zero));
         Self {
             regions: daemon.senses().regions.map(|_, state| Track::new(state.health())),
@@ -252,7 +253,7 @@ impl History {
                 Event::Leader { leads: true, site, .. } => self.add(EntryKind::Site, &site, "leader", ""),
                 _ if site != self.observer => {}
                 Event::Answers { services, .. } => {
-                    answered.extend(services.iter().filter_map(|it| config.services.id(&it.service)))
+                    answered.extend(services.iter().filter_map(|it| config.services.id(&it.service)));
                 }
                 // A new keep changes shares without an event for each service.
                 Event::Spill { .. } => answered.extend(config.services.ids()),
@@ -294,7 +295,7 @@ impl History {
         let site = &daemon.setup().config.site.name;
         match event {
             Event::Standing { group, to, reason, .. } => {
-                self.add(EntryKind::Cluster, group, to.as_str(), reason)
+                self.add(EntryKind::Cluster, group, to.as_str(), reason);
             }
             Event::Pool { pool, description } => {
                 let verdict = daemon.setup().config.pools.id(pool).and_then(|id| daemon.traffic().pool(id));
@@ -355,7 +356,9 @@ impl History {
                 last.names.push(name.to_owned());
             }
             _ => {
-                let (names, state, why) = (vec![name.to_owned()], state.to_owned(), why.to_owned());
+                let names = vec![name.to_owned()];
+                let state = state.to_owned();
+                let why = why.to_owned();
                 self.timeline.push(Entry { at: self.at, kind, names, state, why });
             }
         }

@@ -38,13 +38,10 @@ pub(super) fn assumptions(
     );
     add(
         config.services.values().any(|service| service.steering.spill),
-        match is_live {
-            true => {
-                "Spill reacts once, when a region is withdrawn. Its later rounds depend on load, and are not simulated."
-            }
-            false => {
-                "The timeline and the answers do not show the spill that follows. The forecast of load considers it."
-            }
+        if is_live {
+            "Spill reacts once, when a region is withdrawn. Its later rounds depend on load, and are not simulated."
+        } else {
+            "The timeline and the answers do not show the spill that follows. The forecast of load considers it."
         },
     );
     add(!config.clusters.is_empty(), "A majority of voters elects a new leader at once.");
@@ -92,7 +89,8 @@ pub(super) fn unlike_start(daemon: &Daemon, present: Option<&LiveState>) -> Vec<
     let config = &daemon.setup().config;
     let mut all = Vec::new();
     for (id, state) in daemon.senses().regions.iter() {
-        let (name, health) = (config.regions.name(id), state.health());
+        let name = config.regions.name(id);
+        let health = state.health();
         let real: Option<&Health> = present.and_then(|present| present.health.get(&**name));
         if real.map_or(!health.serves() && !config.regions[id].layers.is_empty(), |real| *real != health) {
             let real = real.map_or("healthy", |real| real.as_str());
@@ -153,7 +151,8 @@ pub(super) fn of_losses(config: &Config, world: &Damaged, losses: &[Loss]) -> Ve
         ));
     }
     for (id, group) in config.groups.iter().filter(|(id, _)| world.groups[*id].is_partly_lost()) {
-        let (name, kind) = (config.groups.name(id), &config.clusters[group.cluster].kind);
+        let name = config.groups.name(id);
+        let kind = &config.clusters[group.cluster].kind;
         let profile = kind.profile();
         let mut add = |text: &str| all.push(format!("{name} loses some members. {text}."));
         if let Some((parts, _)) = profile.parts {

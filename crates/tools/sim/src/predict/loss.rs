@@ -106,7 +106,8 @@ fn members(config: &Config, cluster: ClusterId, region: Option<RegionId>) -> Res
 }
 
 fn quorum(config: &Config, id: ClusterId, region: Option<RegionId>) -> Result<Loss, String> {
-    let (name, cluster) = (config.clusters.name(id), &config.clusters[id]);
+    let name = config.clusters.name(id);
+    let cluster = &config.clusters[id];
     let instead = format!("`cluster:{name}/REGION` loses its members in one region");
     if cluster.kind.profile().voters.count(&[]).is_none() {
         return Err(format!("`{name}` does not decide by a majority of its members; {instead}"));

@@ -42,7 +42,8 @@ impl Members {
     /// `live`: the states that a daemon has seen. Without them all members work, and the writer is where the services
     /// that move with it are first answered.
     pub fn new(setup: &Setup, id: GroupId, live: Option<&Vec<MemberState>>) -> Self {
-        let (config, group) = (&setup.config, &setup.config.groups[id]);
+        let config = &setup.config;
+        let group = &setup.config.groups[id];
         let states = live.filter(|live| live.len() == group.members.len()).cloned().unwrap_or_else(|| {
             let moving =
                 setup.workflows.iter().filter(|workflow| workflow.clusters().contains(&group.cluster));
@@ -106,7 +107,8 @@ impl Members {
         if let Some(old) = self.leader() {
             self.states[old] = MemberState::Fenced;
         }
-        (self.states[member], self.leader_lost) = (MemberState::Leads, None);
+        self.states[member] = MemberState::Leads;
+        self.leader_lost = None;
     }
 
     /// Lets the group replace a lost leader, and returns the letters from which `World` makes the members' reports.
@@ -168,7 +170,8 @@ impl Members {
             _ => voters.count(&[]).is_some() && voters.may_include(endpoint),
         };
         let voting = group.members.iter().zip(&self.states).filter(|(member, _)| votes(&member.endpoint));
-        let (all, working) = (voting.clone().count(), voting.filter(|(_, state)| works(**state)).count());
+        let all = voting.clone().count();
+        let working = voting.filter(|(_, state)| works(**state)).count();
         all == 0 || 2 * (working + voters.arbitrators()) > all + voters.arbitrators()
     }
 }

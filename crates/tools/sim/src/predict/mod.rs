@@ -136,7 +136,7 @@ pub(crate) fn play(
     let daemon = &run.simulation.sites[observer].daemon;
     let mut not_modelled = limits::unlike_start(daemon, present);
     let leader = run.simulation.sites.iter().position(|site| site.daemon.decides());
-    let leader = leader.filter(|_| config.store.etcd.is_some()).map(|site| names[site]);
+    let leader = if config.store.etcd.is_some() { leader.map(|site| names[site]) } else { None };
     let assumptions = limits::assumptions(setup, &run.world, losses, (present.is_some(), leader));
     let lost = config.regions.ids().filter(|id| losses.contains(&Loss::Region(*id)));
     let lost: Vec<_> = lost.collect();
@@ -158,7 +158,8 @@ pub(crate) fn play(
     not_modelled.extend(limits::of_losses(config, &run.world, losses));
     not_modelled.extend(std::mem::take(&mut run.world.not_modelled));
     let Run { simulation, history, .. } = run;
-    let (history, lasted) = (history.expect("it was set above"), simulation.now.mono.since(zero));
+    let history = history.expect("it was set above");
+    let lasted = simulation.now.mono.since(zero);
     Ok(Played { simulation, observer, history, not_modelled, assumptions, forecast, lasted })
 }
 
@@ -203,7 +204,8 @@ impl Run {
             }
             // The simulated databases remember no promotion that the store does not know.
             for site in 0..self.simulation.sites.len() {
-                let (now, there) = (self.simulation.now, &mut self.simulation.sites[site]);
+                let now = self.simulation.now;
+                let there = &mut self.simulation.sites[site];
                 if !there.is_stopped && there.daemon.wants_fences() {
                     there.daemon.fences_read(&[], now);
                     self.simulation.wake(site);
@@ -219,9 +221,10 @@ impl Run {
         loop {
             self.run_before(zero + end + INSTANT)?;
             let Some(history) = &self.history else { return Ok(true) };
-            let settles = match history.is_busy() {
-                true => end + QUIET_MIN,
-                false => history.last_change() + quiet + self.failback_wait(),
+            let settles = if history.is_busy() {
+                end + QUIET_MIN
+            } else {
+                history.last_change() + quiet + self.failback_wait()
             };
             if settles <= end || end >= HORIZON {
                 // A check that is slower than the horizon may not have reacted yet.
@@ -249,8 +252,10 @@ impl Run {
     fn lose_store(&mut self) {
         let shares = self.simulation.sites[self.observer].daemon.setup().config.store.etcd.is_some();
         self.simulation.etcd = None;
-        for site in self.simulation.sites.iter_mut().filter(|_| !shares) {
-            site.store_fails = Some("the store is lost".to_owned());
+        if !shares {
+            for site in self.simulation.sites.iter_mut() {
+                site.store_fails = Some("the store is lost".to_owned());
+            }
         }
     }
 }

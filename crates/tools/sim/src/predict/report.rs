@@ -90,7 +90,8 @@ fn optional_seconds<S: Serializer>(span: &Option<Duration>, to: S) -> Result<S::
 }
 
 pub(super) fn summarise(played: &Played, losses: &[Loss]) -> Prediction {
-    let (setup, history) = (played.daemon().setup(), &played.history);
+    let setup = played.daemon().setup();
+    let history = &played.history;
     let config = &setup.config;
     let services = services(played, losses);
     let workflows =
@@ -123,7 +124,8 @@ pub(super) fn summarise(played: &Played, losses: &[Loss]) -> Prediction {
 }
 
 fn services(played: &Played, losses: &[Loss]) -> Vec<ServiceOutcome> {
-    let (config, history) = (&played.daemon().setup().config, &played.history);
+    let config = &played.daemon().setup().config;
+    let history = &played.history;
     let mut alike: BTreeMap<_, ServiceOutcome> = BTreeMap::new();
     for (id, track) in history.services.iter() {
         let service = &config.services[id];
@@ -136,9 +138,10 @@ fn services(played: &Played, losses: &[Loss]) -> Vec<ServiceOutcome> {
         };
         let regions = track.last().regions();
         let is_empty = track.last().outcomes.iter().any(|outcome| outcome.pick.regions().is_empty());
-        let (failing, moved) = (is_empty || regions.iter().any(fails), last_client_moved(service, track));
-        let (before, after) =
-            (describe_choice(config, service, track.first()), describe_choice(config, service, track.last()));
+        let failing = is_empty || regions.iter().any(fails);
+        let moved = last_client_moved(service, track);
+        let before = describe_choice(config, service, track.first());
+        let after = describe_choice(config, service, track.last());
         let key = (!failing, moved.is_none(), before.clone(), after.clone());
         let outcome = alike.entry(key).or_insert_with(|| ServiceOutcome {
             names: Vec::new(),

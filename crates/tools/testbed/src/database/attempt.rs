@@ -131,15 +131,17 @@ impl Attempt {
             self.give_back(world);
         }
         // The agent starts the server once it sees another writer.
-        if let Some(id) = self.retired.filter(|_| self.has_promoted) {
+        if self.has_promoted
+            && let Some(id) = self.retired
+        {
             world.cluster.start(self.server(id));
         }
     }
 
     fn converge(&mut self, world: &mut World) -> Result<End, End> {
         'assess: loop {
-            if let Some(id) =
-                promotion::candidate(&self.snapshot, &self.request()).filter(|_| self.promotes())
+            if let Some(id) = promotion::candidate(&self.snapshot, &self.request())
+                && self.promotes()
             {
                 self.lock(world, id)?;
             }
@@ -221,11 +223,12 @@ impl Attempt {
         let mut sight = Sight::take(world, self.sight.witnessed.clone(), |at| {
             cluster.answers(at) && (retry || self.sight.servers[at].answers)
         });
-        let servers = self.op.nodes.iter().map(server_of).map(|at| match sight.servers[at].answers {
-            true if cluster.servers[at].is_stuck && self.promotes() => {
+        let servers = self.op.nodes.iter().map(server_of).map(|at| {
+            if !sight.servers[at].answers {
+                cluster.absent()
+            } else if cluster.servers[at].is_stuck && self.promotes() {
                 Server::Absent(Absence { guarded: cluster.has_guards, ..Stuck::Hangs.into() })
-            }
-            true => {
+            } else {
                 // Every other server has an agent.
                 let can_retire = cluster.product == Product::Postgres
                     && at % 2 == 1
@@ -236,7 +239,6 @@ impl Attempt {
                     ..cluster.state(at)
                 })
             }
-            false => cluster.absent(),
         });
         self.snapshot = Snapshot::new(servers.collect(), wall(cluster.now));
         self.snapshot.declarations = cluster.declarations();
@@ -280,7 +282,7 @@ impl Attempt {
 
     /// The outcome of a plan whose steps are done, as `agent::database::report` makes it.
     pub fn finish(&self, world: &mut World, plan: &AttemptPlan) -> End {
-        let writer = plan.writer.filter(|_| self.op.role == DatabaseRole::Writer);
+        let writer = if self.op.role == DatabaseRole::Writer { plan.writer } else { None };
         let Some((id, writer)) = writer.and_then(|id| Some((id, self.snapshot.state(id)?))) else {
             if !plan.unfenced.is_empty() {
                 return End::Unreachable;

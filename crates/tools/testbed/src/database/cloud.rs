@@ -58,7 +58,8 @@ impl Attempt {
         terms: &RequestTerms,
         sends: bool,
     ) -> Result<(), End> {
-        let (at, mut terms) = (self.session(world, id)?, terms.clone());
+        let at = self.session(world, id)?;
+        let mut terms = terms.clone();
         terms.took_over = cut(world, at);
         let cloud = &mut world.cloud;
         let state = if sends { cloud.reply.ok_or(End::NotApplied)? } else { RequestState::Announced };

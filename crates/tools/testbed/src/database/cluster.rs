@@ -124,7 +124,8 @@ impl Cluster {
     }
 
     pub fn are_linked(&self, one: usize, other: usize) -> bool {
-        let (one, other) = (self.servers[one].region, self.servers[other].region);
+        let one = self.servers[one].region;
+        let other = self.servers[other].region;
         one == other || !(self.regions[one].is_isolated || self.regions[other].is_isolated)
     }
 
@@ -153,8 +154,12 @@ impl Cluster {
     /// Ends a standby's replication. MySQL and Valkey stay read-only.
     pub fn promote(&mut self, at: usize) {
         let server = &mut self.servers[at];
-        (server.source, server.connection, server.replayed) = (None, None, server.log.len());
-        (server.is_paused, server.is_filtered, server.is_detached) = (false, false, false);
+        server.source = None;
+        server.connection = None;
+        server.replayed = server.log.len();
+        server.is_paused = false;
+        server.is_filtered = false;
+        server.is_detached = false;
         if self.product == Product::Postgres {
             server.forked_at = Some(server.log.end().position);
             self.write(at, Change::Timeline);
@@ -179,7 +184,8 @@ impl Cluster {
     pub fn start(&mut self, at: usize) {
         let server = &mut self.servers[at];
         if !server.is_running() {
-            (server.power, server.resumed_at) = (Power::Running, server.log.end().position);
+            server.power = Power::Running;
+            server.resumed_at = server.log.end().position;
             match self.product {
                 Product::Valkey => self.load_append_only_file(at),
                 _ => server.is_read_only = self.starts_read_only || !server.is_primary(),
@@ -196,8 +202,11 @@ impl Cluster {
         }
 
         let server = &mut self.servers[at];
-        (server.source, server.connection, server.forked_at) = (Some(source), None, None);
-        (server.is_read_only, server.is_detached) = (true, false);
+        server.source = Some(source);
+        server.connection = None;
+        server.forked_at = None;
+        server.is_read_only = true;
+        server.is_detached = false;
     }
 
     pub fn notice_stop(&mut self, standby: usize, stopped: usize) {
@@ -225,15 +234,20 @@ impl Cluster {
     }
 
     pub fn replicate(&mut self, at: usize) {
-        let Some(from) = self.servers[at].source.filter(|_| self.servers[at].is_running()) else { return };
+        let Some(from) = self.servers[at].source else { return };
+        if !self.servers[at].is_running() {
+            return;
+        }
         let is_accepted = self.are_linked(at, from)
             && self.servers[from].is_running()
             && match self.product {
                 Product::Valkey => self.synchronise(at, from),
                 product => self.servers[at].log.can_follow(product, from, &self.servers[from].log),
             };
-        let (standby, source) = (&self.servers[at], &self.servers[from]);
-        let (mut entries, mut connection) = (Vec::new(), None);
+        let standby = &self.servers[at];
+        let source = &self.servers[from];
+        let mut entries = Vec::new();
+        let mut connection = None;
         if !self.are_linked(at, from) || source.power == Power::Dead {
             connection = standby.connection.filter(|open| self.now - open.heard_at < STREAM_TIMEOUT);
         } else if is_accepted {

@@ -149,7 +149,9 @@ impl Daemon {
 
     pub fn crash(&mut self) {
         self.token.epoch += 1;
-        (self.is_running, self.memory, self.superseded_since) = (false, self.stored.clone(), None);
+        self.is_running = false;
+        self.memory = self.stored.clone();
+        self.superseded_since = None;
         self.pulses.clear();
     }
 

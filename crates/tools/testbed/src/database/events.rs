@@ -69,9 +69,9 @@ impl World {
         }
         if self.rng.u32(..100) < self.interference {
             if self.rng.u32(..4) == 0 {
-                self.repair()
+                self.repair();
             } else {
-                self.fault()
+                self.fault();
             }
             self.work();
             let seconds = self.rng.u64(..2);
@@ -127,7 +127,8 @@ impl World {
     }
 
     fn inflict(&mut self, fault: Fault, at: usize) {
-        let (rng, servers) = (&mut self.rng, self.cluster.servers.len());
+        let rng = &mut self.rng;
+        let servers = self.cluster.servers.len();
         let server = &mut self.cluster.servers[at];
         let region = server.region;
         match fault {
@@ -200,13 +201,16 @@ impl World {
     pub fn heal(&mut self, at: usize) {
         trace!(self, "s{at} and the network of its region are repaired");
         let server = &mut self.cluster.servers[at];
-        (server.is_congested, server.is_paused, server.is_filtered) = (false, false, false);
+        server.is_congested = false;
+        server.is_paused = false;
+        server.is_filtered = false;
         server.privileged = None;
         if let Some(object) = self.cluster.objects.get_mut(at) {
             object.is_away = false;
         }
         let region = &mut self.cluster.regions[server.region];
-        (region.is_hidden, region.is_isolated) = (false, false);
+        region.is_hidden = false;
+        region.is_isolated = false;
         self.cluster.start(at);
     }
 
@@ -222,7 +226,8 @@ impl World {
         let Some(writer) = self.rng.choice(self.cluster.writers()) else { return };
         let takes_all = self.rng.bool();
         for at in self.cluster.all().filter(|at| *at != writer) {
-            let (server, source) = (&self.cluster.servers[at], &self.cluster.servers[writer].log);
+            let server = &self.cluster.servers[at];
+            let source = &self.cluster.servers[writer].log;
             let follows = server.connection.is_some() && server.source == Some(writer);
             if follows || !self.cluster.are_linked(at, writer) || !(takes_all || self.rng.bool()) {
                 continue;
@@ -241,7 +246,8 @@ impl World {
             self.cluster.repoint(at, writer);
             // Under an operator, this replaces the `Cluster` object.
             if let Some(object) = self.cluster.objects.get_mut(at) {
-                (object.demotion_token, object.is_demoting) = (None, false);
+                object.demotion_token = None;
+                object.is_demoting = false;
             }
             self.cluster.start(at);
             self.note_overwritten(at);
@@ -267,7 +273,8 @@ impl World {
                 return;
             };
             let from = Some(self.daemon.dns).filter(|from| *from != self.cluster.servers[target].region);
-            let readers = [(); 2].map(|()| from.filter(|_| self.rng.u32(..5) == 0));
+            let readers =
+                [(); 2].map(|()| if from.is_some() && self.rng.u32(..5) == 0 { from } else { None });
             self.begin(target, readers);
         }
         self.approve();

@@ -200,7 +200,8 @@ impl Database {
     /// Begins a site's call.
     pub fn call(&mut self, call: &Call, op: &DatabaseOp, unreached: Unreached) -> Agent {
         let world = self.seen_from(unreached);
-        let approved = call.hazards.clone().filter(|_| call.approved).unwrap_or_default();
+        let approved =
+            if call.approved { call.hazards.clone().unwrap_or_default() } else { Default::default() };
         let mut attempt = Attempt::new(world, op.clone(), call.act, call.idempotency_key(), approved);
         attempt.token = call.token;
         attempt.took_over = RequestTerms::of(op).map(|terms| terms.took_over);
@@ -229,7 +230,8 @@ impl Database {
         let attempt = &agent.attempt;
         // This comes a second after the request, so that a site can fail in between.
         if let Some(request) = attempt.cloud_request.clone() {
-            let (state, reason) = (request.state, format!("{:?}", request.state));
+            let state = request.state;
+            let reason = format!("{:?}", request.state);
             let mut regions = attempt.op.nodes.iter().map(|node| &node.region);
             let region = regions.find(|it| attempt.has_shut_out && **it != attempt.op.region).cloned();
             let shut =
@@ -267,7 +269,7 @@ impl Database {
                 Step::StopByGuard(at)
                     if self.world.cluster.now < self.renewed_at[at] + GUARD_PROVEN_AFTER =>
                 {
-                    agent.steps.push_front(step)
+                    agent.steps.push_front(step);
                 }
                 step => agent.attempt.done.push(step),
             }
@@ -292,7 +294,8 @@ impl Database {
         let has_time = self.world.cluster.now < agent.deadline;
         match promotion::assess(&agent.attempt.snapshot, &agent.attempt.request()) {
             AttemptVerdict::Go(plan) | AttemptVerdict::Already(plan) => {
-                (agent.steps, agent.plan) = (plan.steps.clone().into(), plan);
+                agent.steps = plan.steps.clone().into();
+                agent.plan = plan;
                 Ok(true)
             }
             AttemptVerdict::Wait { awaited, .. } if has_time || agent.attempt.patient => {

@@ -29,7 +29,8 @@ impl World {
             copy.violate(format!("expected that {what}"));
         }
         if copy.violation.is_some() && self.violation.is_none() {
-            (self.violation, self.story) = (copy.violation, copy.story);
+            self.violation = copy.violation;
+            self.story = copy.story;
         }
     }
 
@@ -71,17 +72,21 @@ impl World {
         }
         self.pass(2);
         // Without a restore, an alert that needs an operator is a defect.
-        if let Some(writer) = self.healthy_writer().filter(|_| self.truth.may_have_diverged) {
+        if self.truth.may_have_diverged
+            && let Some(writer) = self.healthy_writer()
+        {
             self.confirm_standbys(writer);
         }
         let target = self.rng.usize(self.cluster.all());
         self.check_readiness(self.cluster.servers[target].region);
         let servers = &self.cluster.servers;
         let is_apart = |writer: &usize| servers[*writer].region != servers[target].region;
-        let Some(writer) = self.healthy_writer().filter(is_apart).filter(|_| !servers[target].is_primary())
-        else {
+        let Some(writer) = self.healthy_writer().filter(is_apart) else {
             return;
         };
+        if servers[target].is_primary() {
+            return;
+        }
         let mut copy = self.copy("a planned move");
         let has_moved = copy.move_to(target, false) && copy.cluster.writers() == [target];
         if has_moved && self.cluster.product == Product::Postgres {
@@ -173,7 +178,8 @@ impl World {
             return;
         }
         let mut healed = self.copy("recovery");
-        (healed.daemon.is_running, healed.daemon.switches) = (true, (true, true));
+        healed.daemon.is_running = true;
+        healed.daemon.switches = (true, true);
         healed.cluster.regions.iter_mut().for_each(|region| region.is_barred = false);
         healed.cluster.all().for_each(|at| healed.heal(at));
         healed.pass(2);

@@ -123,7 +123,9 @@ impl Log {
         match &entry.change {
             Change::Commit(number) => next.commits |= 1 << number,
             Change::Record { record, can_login } => {
-                (next.record, next.is_shut, next.since_record) = (Some(record.clone()), !can_login, 0);
+                next.record = Some(record.clone());
+                next.is_shut = !can_login;
+                next.since_record = 0;
             }
             Change::Login => next.is_shut = false,
             Change::Timeline => next.forks += 1,

@@ -132,8 +132,10 @@ impl World {
             reached: BTreeMap::new(),
         };
         world.faults.extend(world.cluster.has_operator().then_some(faults::Fault::ApiAway));
-        let (product, guards) = (world.cluster.product, world.cluster.has_guards);
-        let (policy, lag) = (world.daemon.op.unreachable_writer, world.daemon.op.maximum_lag);
+        let product = world.cluster.product;
+        let guards = world.cluster.has_guards;
+        let policy = world.daemon.op.unreachable_writer;
+        let lag = world.daemon.op.maximum_lag;
         trace!(world, "{product:?}, guards: {guards}, unreachable_writer: {policy:?}, {lag:?}");
         trace!(world, "{}", world.cluster);
         world

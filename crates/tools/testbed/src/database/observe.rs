@@ -54,8 +54,12 @@ impl Cluster {
     pub fn stream(&self, at: usize, connection: Option<Connection>) -> Stream {
         Stream {
             from: self.servers[at].source.map(address),
-            position: connection.filter(|_| self.is_postgres()).map(|it| it.position),
-            silent_for: connection.filter(|_| !self.product.has_gtids()).map(|it| self.age(it.heard_at)),
+            position: if self.is_postgres() { connection.map(|it| it.position) } else { None },
+            silent_for: if self.product.has_gtids() {
+                None
+            } else {
+                connection.map(|it| self.age(it.heard_at))
+            },
             active: false,
             timeout: Duration::from_secs(STREAM_TIMEOUT),
             setting: "timeout",
@@ -71,7 +75,9 @@ impl Cluster {
     /// What an agent reads at a server, without what it knows from earlier observations.
     pub fn state(&self, at: usize) -> ReportedState {
         let server = &self.servers[at];
-        let (applied, end, postgres) = (server.applied(), server.log.end(), self.is_postgres());
+        let applied = server.applied();
+        let end = server.log.end();
+        let postgres = self.is_postgres();
         let log = match self.product {
             Product::Postgres => Log::Wal {
                 system: SYSTEM,
@@ -98,16 +104,14 @@ impl Cluster {
             (server.is_paused, Concern::Promotion, "replay is paused"),
         ];
         let defects = defects.into_iter().filter(|(has, ..)| *has);
+        let last_commit_at = if postgres && is_standby { applied.last_transaction_at } else { None };
         ReportedState {
             names: [address(at)].into_iter().chain(self.stream_name(at)).collect(),
             record: applied.record.as_deref().cloned(),
             stalled: (is_standby && (stream.is_none() || (server.is_paused && !postgres)))
                 .then(|| "it does not replicate".to_owned()),
             stream,
-            last_commit: applied
-                .last_transaction_at
-                .filter(|_| postgres && is_standby)
-                .map(|at| self.age(at)),
+            last_commit: last_commit_at.map(|at| self.age(at)),
             shut_out: Vec::from_iter((postgres && !is_standby && applied.is_shut).then(|| "app".to_owned())),
             late_commits: if postgres && is_fenced { applied.since_record } else { 0 },
             defects: defects
@@ -152,7 +156,8 @@ impl Cluster {
 
     fn facts(&self, at: usize, role: NodeRole) -> DatabaseFacts {
         let server = &self.servers[at];
-        let heard = server.connection.filter(|_| self.is_postgres());
+        let heard = if self.is_postgres() { server.connection } else { None };
+        let source = if self.is_postgres() { None } else { server.source };
         DatabaseFacts {
             system: if self.is_postgres() { SYSTEM } else { 0 },
             name: if self.is_postgres() {
@@ -160,7 +165,7 @@ impl Cluster {
             } else {
                 self.stream_name(at).unwrap_or_else(|| self.product.server_id(at))
             },
-            source: server.source.filter(|_| !self.is_postgres()).map(|source| match self.product {
+            source: source.map(|source| match self.product {
                 Product::Valkey => server.offsets().current.id,
                 _ => self.product.server_id(source),
             }),

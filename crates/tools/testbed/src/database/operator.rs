@@ -46,7 +46,7 @@ impl Cluster {
         let number = |name: &String| name.parse().expect("names are numbers");
         match change {
             ProviderChange::SwitchOver(to) | ProviderChange::Rejoin(to) => {
-                object.declare(number(to), number(to))
+                object.declare(number(to), number(to));
             }
             ProviderChange::Fence(to) => object.declare(number(to), at),
             ProviderChange::Force | ProviderChange::Promote(_) => object.declare(at, object.source),
@@ -90,7 +90,7 @@ impl Cluster {
             match (object.primary == at, server.is_primary()) {
                 (true, true) => self.objects[at].demotion_token = None,
                 (true, false) if object.promotion_token.is_none_or(|it| it == self.token(at).text) => {
-                    self.promote(at)
+                    self.promote(at);
                 }
                 (true, false) => {}
                 (false, true) => {

@@ -110,7 +110,7 @@ impl World {
             trace!(self, "rejoin of s{at}: {next:?}");
             match next.as_ref()? {
                 Rejoin::Request(change) => {
-                    attempt.ask_operator(self, &AttemptPlan::default(), at, change).ok()?
+                    attempt.ask_operator(self, &AttemptPlan::default(), at, change).ok()?;
                 }
                 Rejoin::Wait(_) => {}
                 Rejoin::Done | Rejoin::Rebuild(_) => break,

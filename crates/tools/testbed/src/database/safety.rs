@@ -31,9 +31,12 @@ impl Attempt {
         let logs = [one, other].map(|at| &world.cluster.servers[at].log);
         let common = logs[0].common_entries(logs[1]);
         let Witnessed { dropped, newest, .. } = &self.sight.witnessed;
-        let mut first = (0..2).filter_map(|at| match world.cluster.product.has_gtids() {
-            true => logs[at].reused_in(logs[1 - at]),
-            false => logs[at].entries().get(common),
+        let mut first = (0..2).filter_map(|at| {
+            if world.cluster.product.has_gtids() {
+                logs[at].reused_in(logs[1 - at])
+            } else {
+                logs[at].entries().get(common)
+            }
         });
         // GTIDs stay comparable until the server reuses one, which only a later probe shows.
         let is_seen =
@@ -101,7 +104,8 @@ impl Attempt {
 
     /// Unknowable: that a server was restarted, has changed its role or has discarded commits since the snapshot.
     fn has_changed(&self, world: &World, at: usize) -> bool {
-        let (was, is) = (self.sight.servers[at], &world.cluster.servers[at]);
+        let was = self.sight.servers[at];
+        let is = &world.cluster.servers[at];
         was.answers
             && (was.starts != is.starts
                 || was.is_primary != is.is_primary()
@@ -145,9 +149,11 @@ impl Attempt {
             }
             return;
         }
-        let candidate = plan.writer.filter(|_| self.promotes()).map(|id| self.server(id));
+        let candidate = if self.promotes() { plan.writer.map(|id| self.server(id)) } else { None };
 
-        if let Some(candidate) = candidate.filter(|_| seen.accepts_writes) {
+        if seen.accepts_writes
+            && let Some(candidate) = candidate
+        {
             self.check_kept(world, at, candidate, "a writer is fenced");
         }
         let is_only_writer = self.sight.servers.iter().filter(|seen| seen.accepts_writes).count() == 1;
@@ -186,7 +192,8 @@ impl Attempt {
         else {
             return;
         };
-        let (seen, lost) = (self.sight.servers[writer], self.lacked(world, writer, candidate));
+        let seen = self.sight.servers[writer];
+        let lost = self.lacked(world, writer, candidate);
         if plan.how == How::Handover && lost != 0 && !self.has_changed(world, writer) {
             let lost = numbers(lost);
             world.violate(format!(
@@ -228,7 +235,8 @@ impl Attempt {
             return;
         }
         world.reach("bounded loss");
-        let (seen, most) = (self.sight.servers[writer], self.op.maximum_lag);
+        let seen = self.sight.servers[writer];
+        let most = self.op.maximum_lag;
         let (probed_at, probed) = self.sight.witnessed.probes[writer];
         let own = &world.cluster.servers[candidate];
         let region = &world.daemon.op.nodes[writer].region;
@@ -334,7 +342,8 @@ impl Attempt {
     pub fn check_reader(&self, world: &mut World, plan: &AttemptPlan) {
         let owed = self.op.owed.as_deref();
         for id in (0..self.op.nodes.len()).filter(|id| self.op.nodes[*id].region == self.op.region) {
-            let (at, node) = (self.server(id), &self.op.nodes[id]);
+            let at = self.server(id);
+            let node = &self.op.nodes[id];
             if owed.is_some_and(|owed| owed.server.as_ref() != Some(&node.target.address)) {
                 continue;
             }

@@ -131,10 +131,12 @@ impl Server {
     pub fn role(&self) -> WriteRole {
         let is_proven = self.product != Product::Postgres
             || self.applied().record.as_ref().is_some_and(|record| record.stage == RejoinStage::Fenced);
-        match self.is_primary() {
-            false => WriteRole::Standby,
-            true if !self.is_open() && is_proven => WriteRole::Fenced,
-            true => WriteRole::Writer,
+        if !self.is_primary() {
+            WriteRole::Standby
+        } else if !self.is_open() && is_proven {
+            WriteRole::Fenced
+        } else {
+            WriteRole::Writer
         }
     }
 
@@ -147,7 +149,10 @@ impl Server {
     }
 
     pub fn stop(&mut self, power: Power) {
-        (self.power, self.connection, self.forked_at, self.lock) = (power, None, None, None);
+        self.power = power;
+        self.connection = None;
+        self.forked_at = None;
+        self.lock = None;
         self.starts += 1;
     }
 

@@ -169,17 +169,19 @@ impl Attempt {
             }
             let accepted_writes = self.snapshot.state(id).is_some_and(ReportedState::may_have_own_commits);
             let cut = self.took_over.take().unwrap_or_else(|| {
-                let (cut, server) = (cut(world, at), &world.cluster.servers[at]);
+                let cut = cut(world, at);
+                let server = &world.cluster.servers[at];
                 let late = accepted_writes && server.product == Product::Postgres;
                 let record = server.applied().record.as_ref();
                 let is_recorded =
                     record.is_some_and(|record| !record.is_fence() && record.timeline == server.timeline());
-                let fork = server.forked_at.filter(|_| !is_recorded);
+                let fork = if is_recorded { None } else { server.forked_at };
                 let timeline = cut.timeline.map(|timeline| timeline - u32::from(fork.is_some()));
                 TookOver { position: fork.unwrap_or(cut.position), timeline, late, ..cut }
             });
             self.took_over = Some(TookOver { after, ..cut });
-            (notes.promoted, notes.took_over) = (Some(self.token), self.took_over.clone());
+            notes.promoted = Some(self.token);
+            notes.took_over = self.took_over.clone();
             new_number = Some(number);
         }
         self.has_promoted = true;
@@ -233,12 +235,13 @@ impl Attempt {
         let earlier = Notes { promoted, ..earlier.unwrap_or_default() };
         let mut own = earlier.own.clone();
         own.push(server.applied().transactions.cast_signed() + 1);
+        let timeline = if server.product == Product::Postgres { None } else { number };
         let record = FenceRecord {
             token: self.token,
             key: self.key.clone(),
             stage,
             region: self.op.nodes[id].region.clone(),
-            timeline: number.filter(|_| server.product != Product::Postgres).unwrap_or(server.timeline()),
+            timeline: timeline.unwrap_or(server.timeline()),
             owed: None,
             // Two servers do not write their records in the same microsecond.
             since: wall(world.cluster.now) + Duration::from_micros(at as u64),
@@ -273,7 +276,9 @@ impl Attempt {
         if let Some(change) = provider::repointing(&self.snapshot, id, writer) {
             let _ = self.ask_operator(world, plan, id, &change);
         }
-        if let Some(state) = self.snapshot.state(writer).filter(|_| self.op.redis) {
+        if self.op.redis
+            && let Some(state) = self.snapshot.state(writer)
+        {
             return self.follow_if_contained(world, at, (self.server(writer), &state.log));
         }
         let writer = self.server(writer);

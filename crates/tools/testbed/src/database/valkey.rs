@@ -34,7 +34,8 @@ impl Cluster {
     }
 
     pub fn load_append_only_file(&mut self, at: usize) {
-        let (current, origin) = (self.next_id(), self.servers[at].log.end().position);
+        let current = self.next_id();
+        let origin = self.servers[at].log.end().position;
         self.servers[at].ids = Ids { current, previous: None, origin };
         self.servers[at].replayed = self.servers[at].log.len();
     }
@@ -42,7 +43,8 @@ impl Cluster {
     /// Lets a replica connect, or stay connected. Returns whether it is connected. A replica whose stream the source
     /// does not continue discards its data.
     pub fn synchronise(&mut self, at: usize, from: usize) -> bool {
-        let (replica, source) = (&self.servers[at], &self.servers[from]);
+        let replica = &self.servers[at];
+        let source = &self.servers[from];
         let continues = |(id, end): (u32, u64)| id == replica.ids.current && replica.position() <= end;
         let is_current = continues((source.ids.current, source.position()));
         if is_current && replica.connection.is_some() {
@@ -81,7 +83,8 @@ impl Attempt {
         } else {
             world.reach("valkey: stays fenced");
             let server = &mut world.cluster.servers[at];
-            (server.source, server.connection) = (None, None);
+            server.source = None;
+            server.connection = None;
         }
     }
 }

@@ -24,7 +24,7 @@ impl Home {
         match initial(&trees[usize::from(UNKNOWN)]) {
             Pick::One(weights) => shares.extend(weights),
             pick => {
-                shares.extend(pick.shares().into_iter().map(|(id, it)| (id, (it * WHOLE).round() as u32)))
+                shares.extend(pick.shares().into_iter().map(|(id, it)| (id, (it * WHOLE).round() as u32)));
             }
         }
         Self(shares.into_iter().map(|(id, share)| (regions.name(id).to_string(), share)).collect())

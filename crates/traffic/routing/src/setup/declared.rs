@@ -35,7 +35,8 @@ impl Setup {
             unbuilt.extend(all.into_iter().map(|(key, _)| (key, why.brief())));
             self.clone()
         });
-        (setup.declared.ledger, setup.declared.unbuilt) = (ledger, unbuilt);
+        setup.declared.ledger = ledger;
+        setup.declared.unbuilt = unbuilt;
         Arc::new(setup)
     }
 
@@ -92,7 +93,9 @@ impl Setup {
         let (config, files) =
             if services.is_empty() { (files, None) } else { (Arc::new(config), Some(files)) };
         let mut setup = self.with_config(config);
-        (setup.image, setup.audiences, setup.declared.files) = (image, audiences, files);
+        setup.image = image;
+        setup.audiences = audiences;
+        setup.declared.files = files;
         if let Some(layout) = CounterLayout::of(&setup.config) {
             Arc::make_mut(&mut setup.dns_runtime).counter_layout = Some(Arc::new(layout));
         }

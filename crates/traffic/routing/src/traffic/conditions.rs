@@ -191,8 +191,12 @@ impl TrafficConditions {
         let keep =
             |keeps: &BTreeMap<String, Portion>, name: &str| keeps.get(name).copied().unwrap_or(Portion::ALL);
         let all = |keeps| config.regions.names().map(|name| keep(keeps, name)).collect();
-        let names = config.regions.names().filter(|_| !self.keeps.is_empty());
-        names
+        if self.keeps.is_empty() {
+            return Default::default();
+        }
+        config
+            .regions
+            .names()
             .map(|name| Allowance { keep: keep(&self.keeps, name), frozen: self.frozen.get(name).map(all) })
             .collect()
     }
@@ -240,7 +244,7 @@ impl Traffic {
             let own = &self.eligibility_in(id)[region];
             let worse = own.known.filter(|health| *health != Health::Healthy && own.known > general.known);
             // What only a pool causes follows from `pools`.
-            let worse = worse.filter(|_| own.pool_grade.is_none());
+            let worse = if own.pool_grade.is_none() { worse } else { None };
             condition.health.extend(worse.map(|health| (name(region), health)));
             if own.known.is_some() && PlaceCondition::of(own) != PlaceCondition::of(general)
                 || own.readiness != EndpointReadiness::Ready

@@ -48,9 +48,12 @@ impl<'a> Outlook<'a> {
                 ..Eligibility::HEALTHY
             }
         });
-        let pools = config.pools.map(|id, pool| match lost == Some(config.regions.name(pool.region)) {
-            true => PoolHealth::with_failed(pool.members.iter().map(|member| member.address).collect()),
-            false => conditions.pools.get(&**config.pools.name(id)).cloned().unwrap_or_default(),
+        let pools = config.pools.map(|id, pool| {
+            if lost == Some(config.regions.name(pool.region)) {
+                PoolHealth::with_failed(pool.members.iter().map(|member| member.address).collect())
+            } else {
+                conditions.pools.get(&**config.pools.name(id)).cloned().unwrap_or_default()
+            }
         });
         let verdicts = Verdicts::new(config, |id| &pools[id], conditions.drains.iter());
         Self { config, conditions, verdicts, eligibility, allowances: conditions.allowances(config) }

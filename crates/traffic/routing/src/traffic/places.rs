@@ -76,7 +76,9 @@ impl Traffic {
             && self.own_eligibility.len() == own.len()
             && self.own_eligibility.iter().zip(&own).all(|(old, new)| old.0 == new.0 && same(old.1, new.1));
         debug_assert!(is_unchanged || !is_current, "an eligibility has changed, but none of its inputs");
-        (self.eligibility, self.own_eligibility, self.verdicts) = (eligibility, own, verdicts);
+        self.eligibility = eligibility;
+        self.own_eligibility = own;
+        self.verdicts = verdicts;
         self.basis = Basis {
             health_revision: senses.revision(),
             quarantined_for: outside.quarantined_for.clone(),

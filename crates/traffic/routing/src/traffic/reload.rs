@@ -49,7 +49,8 @@ impl Traffic {
         self.services = self.take_services(old, new, memory, |before, now| before.policy == now.policy);
         self.dials_end = self.services.values().any(ServiceState::dial_ends);
         self.own_eligibility.retain(|id, _| new.services.id(old.services.name(*id)) == Some(*id));
-        (self.touched, self.ordered) = (true, true);
+        self.touched = true;
+        self.ordered = true;
     }
 
     /// The states of the new services. One that keeps its choice is reported only if the next step changes it.

@@ -186,16 +186,15 @@ impl ServiceState {
             Grade::Remembered => true,
             grade => grade.passes() && choice.has(*region),
         };
-        let placement =
-            match service.switched_by == SwitchedBy::Health && service.regions.iter().any(only_keeps) {
-                true => {
-                    // A region that has just got clients may take more. Otherwise that would happen at some later step,
-                    // without a cause, and previews would miss it.
-                    choice = choose(service, trees, &Scene { serving: Serving::Choice(&choice), ..scene });
-                    Placement::of(&choice, trees)
-                }
-                false => Placement::default(),
-            };
+        let placement = if service.switched_by == SwitchedBy::Health && service.regions.iter().any(only_keeps)
+        {
+            // A region that has just got clients may take more. Otherwise that would happen at some later step,
+            // without a cause, and previews would miss it.
+            choice = choose(service, trees, &Scene { serving: Serving::Choice(&choice), ..scene });
+            Placement::of(&choice, trees)
+        } else {
+            Placement::default()
+        };
         // What `reclassify` has filled in was never stored.
         let homes = |(home, _): &(Option<RegionId>, &[RegionId])| home.is_some();
         let has_moved = !placement.iter().eq(self.placement.iter().filter(homes));

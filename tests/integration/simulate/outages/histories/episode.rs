@@ -61,7 +61,8 @@ impl Episode {
             BothApplications,
             CrashLoop,
         ];
-        let outage = rng.choice(outages).filter(|_| rng.u8(..4) > 0);
+        let outage = rng.choice(outages);
+        let outage = if outage.is_some() && rng.u8(..4) > 0 { outage } else { None };
         let lasts = match outage {
             Some(CrashLoop) => None,
             None | Some(BothApplications) => Some(rng.u64(10..90)),
@@ -91,7 +92,9 @@ impl Episode {
                 DiskHangs(site),
             ]));
         }
-        let distortion = rng.choice(distortions).filter(|_| outage.is_none() || rng.bool());
+        let distortion = rng.choice(distortions);
+        let distortion =
+            if distortion.is_some() && (outage.is_none() || rng.bool()) { distortion } else { None };
         let restart = (distortion.is_none() && rng.u8(..3) == 0).then(|| (site, rng.u64(..50)));
         Self { layout, home, distortion, lead: rng.u64(..30), outage, lasts, restart }
     }
@@ -119,10 +122,10 @@ impl Episode {
             (Some(Outage::Application), 0) => it.web[home] = Web::Fails,
             (Some(Outage::BothApplications), 0) => it.web = [Web::Fails; 2],
             (Some(Outage::BothApplications), _) if Some(second + 5) == self.lasts => {
-                it.web[1 - home] = Web::Serves
+                it.web[1 - home] = Web::Serves;
             }
             (Some(Outage::CrashLoop), _) => {
-                it.database.set_fault(home, (second % 19 < 12).then_some(Fault::Crashed))
+                it.database.set_fault(home, (second % 19 < 12).then_some(Fault::Crashed));
             }
             _ => {}
         }
@@ -151,7 +154,8 @@ impl Episode {
         it.web = [Web::Serves; 2];
         it.distortions = Distortions::default();
         for site in 0..it.sites.len() {
-            (it.sites[site].links, it.sites[site].disk_hangs) = ((true, true), false);
+            it.sites[site].links = (true, true);
+            it.sites[site].disk_hangs = false;
             if it.sites[site].daemon.is_none() {
                 it.restart(site);
             }

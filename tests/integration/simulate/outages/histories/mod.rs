@@ -112,7 +112,8 @@ impl History {
         if ends_cooldown {
             on_call::release(&mut self.it, 1 - episode.home);
         }
-        (self.commands, self.pages_read) = (0, self.it.pages.len());
+        self.commands = 0;
+        self.pages_read = self.it.pages.len();
         episode.distort(&mut self.it);
         let promised = self.predict(episode, may_return)?;
         let began = self.it.second;
@@ -123,7 +124,7 @@ impl History {
                 self.pass(1, episode)
             })?,
             None => {
-                self.until(episode, Episode::inflict, |it| it.serves() && it.clients() != episode.home)?
+                self.until(episode, Episode::inflict, |it| it.serves() && it.clients() != episode.home)?;
             }
         }
         if promised.is_some_and(|seconds| self.commands > 0 || self.it.second > began + seconds) {
@@ -227,7 +228,8 @@ impl History {
             without_commit += u64::from(!self.it.serves());
             if without_commit > self.bound {
                 on_call::follow_pages(&mut self.it, self.pages_read)?;
-                (self.commands, without_commit) = (self.commands + 1, 0);
+                self.commands += 1;
+                without_commit = 0;
             }
             if self.commands > COMMANDS_MAX {
                 return Err("the commands do not end the outage".to_owned());
@@ -268,11 +270,17 @@ fn printed_bounds() -> serde_json::Value {
 /// Plays the seeds, and prints the story of each one that fails. Returns how often a writer was moved.
 fn play_all(seeds: impl IntoIterator<Item = u64>) -> usize {
     let bounds = printed_bounds();
-    let (mut count, mut moves, mut promises, mut failed) = (0, 0, 0, Vec::new());
+    let mut count = 0;
+    let mut moves = 0;
+    let mut promises = 0;
+    let mut failed = Vec::new();
     for seed in seeds {
         count += 1;
         match History::play(seed, &bounds) {
-            Ok(more) => (moves, promises) = (moves + more.0, promises + more.1),
+            Ok(more) => {
+                moves += more.0;
+                promises += more.1;
+            }
             Err(story) => {
                 eprintln!("{story}");
                 failed.push(seed);
@@ -324,7 +332,8 @@ fn seeds_15_and_16_move_the_writer() {
 fn outages_that_the_leader_sees_differently_or_that_end_in_time() {
     use Distortion::{CutFromHost, CutFromRegion, Throttled, Unmeasured};
     let bounds = printed_bounds();
-    let (crash, power_cut) = (Some(Outage::Writer(Fault::Crashed)), Some(Outage::Writer(Fault::PoweredOff)));
+    let crash = Some(Outage::Writer(Fault::Crashed));
+    let power_cut = Some(Outage::Writer(Fault::PoweredOff));
     for (has_guards, distortion, outage, lasts) in [
         (true, Some(Throttled), crash, None),
         (true, Some(Unmeasured(NYC)), crash, None),

@@ -40,8 +40,8 @@ fn each_workflow_runs_once_in_order_and_within_the_bound_whatever_happens_to_the
     for seed in seeds(3) {
         eprintln!("seed {seed}");
         let mut rng = Rng::with_seed(seed);
-        let (mut it, parallel) =
-            (Installation::teams(rng.choice([OneSite, ThreeSites]).unwrap(), &[]), rng.u32(1..5));
+        let mut it = Installation::teams(rng.choice([OneSite, ThreeSites]).unwrap(), &[]);
+        let parallel = rng.u32(1..5);
         it.order(dial("www", US));
         for (goal, moved) in [(DRAIN, all()), (Goal::Return, vec!["www"])] {
             it.hooks.clear();

@@ -112,9 +112,11 @@ fn only_what_a_fault_affects_moves_whatever_happens_to_the_leader() {
             it.hooks.clear();
             it.disturb(&mut rng);
             // While the only site is down, nothing observes the writers, so their loss has no bound.
-            for _ in (0..15).filter(|_| layout == OneSite) {
-                it.pass(5);
-                it.accept_unobserved_losses();
+            if layout == OneSite {
+                for _ in 0..15 {
+                    it.pass(5);
+                    it.accept_unobserved_losses();
+                }
             }
             it.ends_with(&Vec::from_iter(all().into_iter().filter(|it| affected.contains(it))));
             it.check_order();

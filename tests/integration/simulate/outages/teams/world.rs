@@ -78,14 +78,13 @@ fn configuration(layout: Layout) -> String {
             "  {name}: {{postgres: {{across: {across}, time_to_truth: 5s, silent_means: no_quorum, unreachable_writer: promote}}}}\n"
         );
     }
-    let (mut services, mut entries) = ("services:\n".to_owned(), "workflows:\n".to_owned());
+    let mut services = "services:\n".to_owned();
+    let mut entries = "workflows:\n".to_owned();
     let when =
         REGIONS.map(|it| format!("{{region: {it}, turns: [no_quorum, unreachable], for: 10s}}")).join(", ");
     for (at, (name, database, after)) in SERVICES.iter().enumerate() {
-        let (answers, layers) = (
-            both(&|n| format!("10.{n}.2.{at}")),
-            both(&|n| format!("{{service: [{{tcp: '10.{n}.2.{at}:80'}}]}}")),
-        );
+        let answers = both(&|n| format!("10.{n}.2.{at}"));
+        let layers = both(&|n| format!("{{service: [{{tcp: '10.{n}.2.{at}:80'}}]}}"));
         services += &format!(
             "  {name}: {{names: {name}.gtm.example.com, policy: {{failover: [eu-west, us-east]}}, switched_by: workflow, answers: {answers}, layers: {layers}}}\n"
         );
@@ -182,7 +181,8 @@ impl Teams {
             return Outcome::Unreachable { reason: "no answer".to_owned(), shut: None };
         }
         self.show(site, caller);
-        let (promotes, now) = (op.role == DatabaseRole::Writer, caller.now(now));
+        let promotes = op.role == DatabaseRole::Writer;
+        let now = caller.now(now);
         let Site { eyes, setup, .. } = caller;
         let is_ruled = promotes && !answers[1 - own] && servers[own] != Writer;
         eyes.agent("promote", &[if is_ruled { "rules" } else { "applied" }.to_owned()]);
@@ -236,10 +236,8 @@ impl World for Teams {
 
     fn perform(&mut self, site: usize, caller: &mut Site, now: Mono) {
         for call in std::mem::take(&mut caller.out.calls) {
-            let (outcome, takes) = (
-                self.outcome(site, caller, &call, now),
-                if call.stage == "hook" { HOOK_TAKES } else { ROUND_TRIP },
-            );
+            let outcome = self.outcome(site, caller, &call, now);
+            let takes = if call.stage == "hook" { HOOK_TAKES } else { ROUND_TRIP };
             caller.out.plans.push((now + takes, News::Ended(Box::new(call), Box::new(outcome))));
         }
     }

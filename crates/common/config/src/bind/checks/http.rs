@@ -70,7 +70,9 @@ impl Binder<'_> {
                 .error(&spec.place, "`application` does not say how to recognise the application")
                 .help("set `status`, `header` or `body`, as in `application: {header: x-app-version}`");
         }
-        if let Some(body) = body.as_ref().filter(|_| method == HttpMethod::Head) {
+        if let Some(body) = body.as_ref()
+            && method == HttpMethod::Head
+        {
             self.diagnostics
                 .error(&body.place, "the answer to HEAD has no body")
                 .help("use GET, or `header`");

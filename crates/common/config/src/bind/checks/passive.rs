@@ -35,9 +35,13 @@ impl Binder<'_> {
                 .error(&own.name.place, format!("two push checks are named `{name}`"))
                 .help("reports go to /v1/push/NAME: each needs a name of its own");
         }
-        let (ttl, least, most) = (own.ttl.value.0, PushCheck::TTL_MIN, PushCheck::TTL_MAX);
+        let ttl = own.ttl.value.0;
+        let least = PushCheck::TTL_MIN;
+        let most = PushCheck::TTL_MAX;
         if !(least..=most).contains(&ttl) {
-            let (ttl, least, most) = (show_span(ttl), show_span(least), show_span(most));
+            let ttl = show_span(ttl);
+            let least = show_span(least);
+            let most = show_span(most);
             self.diagnostics
                 .error(&own.ttl.place, format!("a ttl of {ttl} is not between {least} and {most}"));
         }
@@ -54,7 +58,8 @@ impl Binder<'_> {
             self.validate_name(&name, "an Alertmanager");
             let mut interval = |span: &Placed<spec::Span>, key: &str| {
                 if !(INTERVAL_MIN..=INTERVAL_MAX).contains(&span.value.0) {
-                    let (least, most) = (show_span(INTERVAL_MIN), show_span(INTERVAL_MAX));
+                    let least = show_span(INTERVAL_MIN);
+                    let most = show_span(INTERVAL_MAX);
                     self.diagnostics.error(&span.place, format!("`{key}` is not between {least} and {most}"));
                 }
                 span.value.0
@@ -151,7 +156,8 @@ impl Binder<'_> {
 /// left out (Alertmanager, "Configuration", `<matcher>`).
 fn matcher(text: &str) -> Result<LabelMatcher, String> {
     let at = text.find(['=', '!']).ok_or("there is no =, !=, =~ or !~ in it")?;
-    let (label, rest) = (text[..at].trim(), &text[at..]);
+    let label = text[..at].trim();
+    let rest = &text[at..];
     let fine = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
     if label.is_empty() || !label.bytes().all(fine) || label.starts_with(|first: char| first.is_ascii_digit())
     {
@@ -162,17 +168,19 @@ fn matcher(text: &str) -> Result<LabelMatcher, String> {
         .into_iter()
         .find_map(|(sign, wanted, regex)| Some((rest.strip_prefix(sign)?.trim(), wanted, regex)));
     let (value, wanted, is_regex) = found.ok_or("there is no =, !=, =~ or !~ in it")?;
-    let value = match value.starts_with('"') {
+    let value = if value.starts_with('"') {
         // Escapes are read as in JSON, which has all that people use.
-        true => serde_json::from_str(value).map_err(|_| "invalid quotes or escapes")?,
-        false => value.to_owned(),
+        serde_json::from_str(value).map_err(|_| "invalid quotes or escapes")?
+    } else {
+        value.to_owned()
     };
-    let test = match is_regex {
-        true => LabelTest::Matches(Box::new(
+    let test = if is_regex {
+        LabelTest::Matches(Box::new(
             Regex::new(&format!("^(?:{value})$"))
                 .map_err(|why| format!("not a regular expression: {why}"))?,
-        )),
-        false => LabelTest::Is(value),
+        ))
+    } else {
+        LabelTest::Is(value)
     };
     Ok(LabelMatcher { label: label.to_owned(), test, wanted })
 }

@@ -34,9 +34,10 @@ impl Binder<'_> {
                 .help("write it like `[/etc/pointsman/promote-rds.sh]`");
             return None;
         };
-        let program = match program.contains('/') {
-            true => self.path(Path::new(program)).display().to_string(),
-            false => program.clone(),
+        let program = if program.contains('/') {
+            self.path(Path::new(program)).display().to_string()
+        } else {
+            program.clone()
         };
         Some(Box::new(CloudService { program, arguments: arguments.to_vec(), roles }))
     }

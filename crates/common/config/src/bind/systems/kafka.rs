@@ -35,7 +35,9 @@ impl Binder<'_> {
                 None
             }
         };
-        if let Some(mechanism) = own.mechanism.as_ref().filter(|_| access.credential.is_none()) {
+        if access.credential.is_none()
+            && let Some(mechanism) = own.mechanism.as_ref()
+        {
             self.diagnostics
                 .error(&mechanism.place, "`mechanism` is set, but `user` and `password` are missing");
         }

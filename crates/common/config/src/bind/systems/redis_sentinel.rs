@@ -67,7 +67,8 @@ impl Binder<'_> {
             let is_sentinel = |endpoint: &Endpoint| matches!(endpoint, Endpoint::Redis(t) if t.sentinel);
             let members = &self.groups[group].members;
             let sentinels = members.iter().filter(|member| is_sentinel(&member.endpoint)).count();
-            let (servers, group) = (members.len() - sentinels, self.groups.name(group).to_string());
+            let servers = members.len() - sentinels;
+            let group = self.groups.name(group).to_string();
             match (sentinels, servers) {
                 (0, _) | (_, 0) => {
                     self.diagnostics

@@ -30,7 +30,8 @@ impl Binder<'_> {
         }
         let down_after = self.milliseconds(own.down_after, DOWN_AFTER);
         let failover_timeout = self.milliseconds(own.failover_timeout, FAILOVER_TIMEOUT);
-        let (mut groups, mut listed) = (BTreeMap::<String, SentinelGroup>::new(), BTreeSet::new());
+        let mut groups = BTreeMap::<String, SentinelGroup>::new();
+        let mut listed = BTreeSet::new();
         for (region, group) in own.regions.0 {
             let mut with_servers = frame.across.iter().flat_map(|across| &across.0);
             if !with_servers.any(|(name, _)| name.value == region.value) {

@@ -69,7 +69,10 @@ impl Viewer {
 
     /// The offers that the viewer's roles allow. The orders are authorised again when they are given.
     pub(super) fn allowed<'a>(&self, offers: impl IntoIterator<Item = &'a Offer>) -> Vec<Allowed<'a>> {
-        let Some(holder) = self.holder.as_ref().filter(|_| self.takes_orders) else { return Vec::new() };
+        let Some(holder) = self.holder.as_ref() else { return Vec::new() };
+        if !self.takes_orders {
+            return Vec::new();
+        }
         let allowed = offers.into_iter().filter_map(|offer| {
             let may = |action| offer.reach.is_allowed(action, holder.roles.values());
             let is_allowed = offer.what.actions()?.into_iter().all(may) && offer.is_open_to(&holder.owner);

@@ -18,7 +18,8 @@ impl Acceptance {
         for ClusterView { region, held, .. } in clusters {
             let Some(held) = held else { continue };
             if given.contains(&held.hash) {
-                let (count, examples) = (held.objects, held.examples.join(", "));
+                let count = held.objects;
+                let examples = held.examples.join(", ");
                 let summary = format!(
                     "removes GlobalService objects in {region} ({count}, such as {examples}), by --accept {}",
                     held.hash
@@ -37,9 +38,10 @@ impl Acceptance {
 
     /// The headline of the reload, given that of its changes to the files.
     pub fn headline(&self, of_files: String) -> String {
-        match self.summaries.is_empty() {
-            true => of_files,
-            false => format!("{}; in the files: {of_files}", self.summaries.join("; ")),
+        if self.summaries.is_empty() {
+            of_files
+        } else {
+            format!("{}; in the files: {of_files}", self.summaries.join("; "))
         }
     }
 }

@@ -99,7 +99,8 @@ impl Shared {
     }
 
     async fn run(self: Arc<Self>) {
-        let (mut pause, mut broken) = (RETRY_MIN, Broken::new());
+        let mut pause = RETRY_MIN;
+        let mut broken = Broken::new();
         loop {
             let began = Clock.mono();
             let result = self.session(&mut broken, pause).await;
@@ -108,11 +109,10 @@ impl Shared {
                 sleep(jittered(RETRY_MIN)).await;
                 continue;
             };
-            match why.is(StatusCode::NOT_FOUND) {
-                true => {
-                    self.fail("the CustomResourceDefinition globalservices.pointsman.io is not installed")
-                }
-                false => self.fail(&why.to_string()),
+            if why.is(StatusCode::NOT_FOUND) {
+                self.fail("the CustomResourceDefinition globalservices.pointsman.io is not installed");
+            } else {
+                self.fail(&why.to_string());
             }
             broken.clear();
             sleep(jittered(pause)).await;
@@ -120,7 +120,9 @@ impl Shared {
     }
 
     fn fail(&self, why: &str) {
-        let (region, why, mut seen) = (&self.region, legible(why).into_owned(), self.lock());
+        let region = &self.region;
+        let why = legible(why).into_owned();
+        let mut seen = self.lock();
         let since = seen.failing.as_ref().map(|(since, _)| *since);
         if since.is_none() {
             warn!(event = "kubernetes.watch_failed", %region, "the cluster of {region} cannot be watched, so its last known objects are served: {why}");
@@ -142,7 +144,8 @@ impl Shared {
         for (kind, why) in &*broken {
             tasks.spawn(Arc::clone(self).recover(*kind, why.clone(), pause));
         }
-        let (began, deadline) = (Clock.mono(), Clock.deadline(RELIST_EVERY));
+        let began = Clock.mono();
+        let deadline = Clock.deadline(RELIST_EVERY);
         let result = loop {
             let Ok(Some(Ok((kind, end)))) = deadline.bound(tasks.join_next()).await else { break Ok(()) };
             let End::Failed(why) = end else {
@@ -167,7 +170,8 @@ impl Shared {
     }
 
     async fn list_all(&self, broken: &mut Broken) -> Result<Vec<(ObjectKind, Position)>, ApiError> {
-        let (mut cluster, mut positions) = (ClusterObjects::default(), Vec::new());
+        let mut cluster = ClusterObjects::default();
+        let mut positions = Vec::new();
         for kind in ObjectKind::ALL {
             if broken.contains_key(&kind) {
                 continue;
@@ -225,7 +229,9 @@ impl Shared {
     }
 
     fn begin(&self, cluster: ClusterObjects) {
-        let (region, objects, mut seen) = (&self.region, cluster.object_count(), self.lock());
+        let region = &self.region;
+        let objects = cluster.object_count();
+        let mut seen = self.lock();
         if seen.cluster.is_none() {
             info!(event = "kubernetes.watching", %region, objects, "watching the cluster of {region}");
         }
@@ -295,8 +301,9 @@ fn is_absent(kind: ObjectKind, why: &ApiError) -> bool {
 }
 
 fn describe(why: &ApiError) -> String {
-    match why.is(StatusCode::NOT_FOUND) {
-        true => "its CustomResourceDefinition is not installed".to_owned(),
-        false => legible(&why.to_string()).into_owned(),
+    if why.is(StatusCode::NOT_FOUND) {
+        "its CustomResourceDefinition is not installed".to_owned()
+    } else {
+        legible(&why.to_string()).into_owned()
     }
 }

@@ -46,7 +46,9 @@ impl Writer {
 
     pub fn begin(&mut self, writes: Vec<StatusWrite>, access: &Kubernetes, net: &Net) {
         if writes.is_empty() {
-            self.error = self.error.take().filter(|_| !self.attempts.is_empty());
+            if self.attempts.is_empty() {
+                self.error = None;
+            }
             return;
         }
         let attempts = writes.iter().map(|write| (write.key.clone(), (write.version.clone(), Clock.mono())));
@@ -56,11 +58,14 @@ impl Writer {
 }
 
 async fn write_all(writes: Vec<StatusWrite>, access: Kubernetes, net: Net) -> Option<String> {
-    let (mut events, mut error) = (0, None);
+    let mut events = 0;
+    let mut error = None;
     for write in writes {
         match kubernetes::patch(&net, &access, &write.path(), &write.patch).await {
             Ok(()) => {
-                if let Some(event) = write.event.as_ref().filter(|_| events < EVENTS_MAX) {
+                if let Some(event) = write.event.as_ref()
+                    && events < EVENTS_MAX
+                {
                     events += 1;
                     // Events are optional: the status says the same.
                     let _ = kubernetes::create(&net, &access, &write.event_path(), event).await;

@@ -13,7 +13,9 @@ use crate::storage::Storage;
 impl Oversight {
     /// Records the outcome of a call, if it went to a database.
     pub(crate) fn oversee_outcome(&mut self, storage: &Storage, call: &Call, outcome: &Outcome) {
-        if let Some(op) = call.op.database().filter(|_| outcome.promoted().is_some()) {
+        if let Some(op) = call.op.database()
+            && outcome.promoted().is_some()
+        {
             self.called.insert(op.cluster.clone());
         }
         self.note_rebuilt(call, outcome);
@@ -26,7 +28,8 @@ impl Oversight {
             _ => return,
         }
         if storage.decides() {
-            let (detail, outputs) = (detail.chars().take(DETAIL_MAX).collect(), outputs.clone());
+            let detail = detail.chars().take(DETAIL_MAX).collect();
+            let outputs = outputs.clone();
             self.losses.heard.push(Heard { call: call.clone(), detail, outputs });
         }
     }
@@ -47,7 +50,8 @@ impl Oversight {
                         .stored()
                         .into(),
                 );
-                let (cluster, what) = (op.cluster.clone(), DatabaseEvent::Loss);
+                let cluster = op.cluster.clone();
+                let what = DatabaseEvent::Loss;
                 outputs.push(Event::Database { cluster, what, description: message }.into());
             }
         }

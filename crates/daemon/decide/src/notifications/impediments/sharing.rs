@@ -29,7 +29,8 @@ impl Situation<'_> {
         let names =
             |positions: &[usize]| listed(&Vec::from_iter(positions.iter().map(|at| &workflows[*at].name)));
         for ((cluster, region), (stranded, why)) in triggers.stranded() {
-            let (cluster, region) = (config.clusters.name(*cluster), config.regions.name(*region));
+            let cluster = config.clusters.name(*cluster);
+            let region = config.regions.name(*region);
             let order = match evacuations.moving(region, &workflows[stranded[0]].name) {
                 Some(it) if it.is_paused => {
                     OrderKind::SteerEvacuation { region: it.region.clone(), action: EvacuationVerb::Resume }
@@ -46,7 +47,8 @@ impl Situation<'_> {
             all.insert(Impediment::Stranded(cluster.to_string()), message);
         }
         for ((cluster, id), failing) in self.tied_failures(now) {
-            let (cluster, region) = (config.clusters.name(cluster), config.regions.name(id));
+            let cluster = config.clusters.name(cluster);
+            let region = config.regions.name(id);
             let order = command(&OrderKind::move_database(cluster, region), "a service fails", now.wall);
             let message = |failing: &[usize]| {
                 let why = self.in_scope(self.setup.fleet[failing[0]].own_scope).agreed(id).why();
@@ -56,11 +58,12 @@ impl Situation<'_> {
                     names(failing)
                 )
             };
-            match failing.len() <= SEPARATE_MAX {
-                true => all.extend(
+            if failing.len() <= SEPARATE_MAX {
+                all.extend(
                     failing.iter().map(|at| (Impediment::Tied(workflows[*at].name.clone()), message(&[*at]))),
-                ),
-                false => all.extend([(Impediment::ManyTied(cluster.to_string()), message(&failing))]),
+                );
+            } else {
+                all.extend([(Impediment::ManyTied(cluster.to_string()), message(&failing))]);
             }
         }
         all
@@ -71,10 +74,12 @@ impl Situation<'_> {
         let mut found: BTreeMap<_, Vec<usize>> = BTreeMap::new();
         for (position, use_) in self.setup.config.workflows.iter().enumerate() {
             let member = &self.setup.fleet[position];
-            let Some(&cluster) = member.shared.first().filter(|_| member.own_scope != member.database_scope)
-            else {
+            let Some(&cluster) = member.shared.first() else {
                 continue;
             };
+            if member.own_scope == member.database_scope {
+                continue;
+            }
             // An application needs a moment to find a new writer, so a move begins the hold-down again.
             let failed = use_.when.iter().find(|it| {
                 self.in_scope(member.own_scope).has_outlasted(it, now)

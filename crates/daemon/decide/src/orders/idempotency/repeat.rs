@@ -156,7 +156,8 @@ impl Answers {
         let stored = self.local.get(&claim.key).filter(|answered| !answered.is_expired(now));
         stored.cloned().or_else(|| {
             // This site has lost leadership before it could write the answer.
-            let (owed, site) = (storage.sites()?.owed_claim(&claim.key)?, &setup.config.site.name);
+            let owed = storage.sites()?.owed_claim(&claim.key)?;
+            let site = &setup.config.site.name;
             let message = format!("the order applies only at {site}; the next leader gets it");
             Some(Answered::new(owed, FirstAnswer::Message(message), now))
         })

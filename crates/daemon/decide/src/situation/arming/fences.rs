@@ -114,7 +114,10 @@ impl Arming {
     /// are being read.
     pub fn disarmed(&self) -> Option<String> {
         // While the databases are being read, the reason may be gone in a moment.
-        let disarmed = self.disarmed.as_ref().filter(|_| !self.reading)?;
+        let disarmed = self.disarmed.as_ref()?;
+        if self.reading {
+            return None;
+        }
         Some(format!(
             "role changes are disarmed: {}. This takes over what they remember: {ADOPT}",
             disarmed.why

@@ -4,8 +4,5 @@
 pub fn show_load(load: f64) -> String {
     let decimals = [100.0, 10.0, 1.0].into_iter().filter(|bound| load < *bound).count();
     let text = format!("{load:.decimals$}");
-    match text.contains('.') {
-        true => text.trim_end_matches('0').trim_end_matches('.').to_owned(),
-        false => text,
-    }
+    if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.').to_owned() } else { text }
 }

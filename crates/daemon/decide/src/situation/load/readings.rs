@@ -78,7 +78,8 @@ impl Readings {
         let reported = self.0.entry(config.regions.name(sample.region).to_string()).or_default();
         match sample.result.and_then(Reading::checked) {
             Ok(reading) => {
-                (reported.newest, reported.error) = (Some((reading, now)), None);
+                reported.newest = Some((reading, now));
+                reported.error = None;
                 if reported.earlier[1].is_none_or(|(_, arrived)| now.since(arrived) >= DETECTION) {
                     reported.earlier = [reported.earlier[1], reported.newest];
                 }

@@ -73,7 +73,8 @@ impl LoadView {
         now: Mono,
     ) -> Option<Self> {
         let name = config.regions.name(region);
-        let (load, capacity) = (config.regions[region].load.as_ref()?, config.regions[region].capacity?);
+        let load = config.regions[region].load.as_ref()?;
+        let capacity = config.regions[region].capacity?;
         let value = readings.fresh(config, region, now).map(|reading| reading.value);
         let newest = readings.newest(name, now);
         Some(Self {
@@ -87,7 +88,7 @@ impl LoadView {
             capacity,
             utilisation: value.map(|value| value / f64::from(capacity)),
             target: load.target,
-            last_known: newest.filter(|_| value.is_none()).map(|reading| reading.value),
+            last_known: if value.is_none() { newest.map(|reading| reading.value) } else { None },
             age: newest.map(|reading| reading.age.as_secs_f64()),
             stale_after: load.stale_after.as_secs_f64(),
             error: readings.error(name).map(str::to_owned),
@@ -105,11 +106,14 @@ impl LoadView {
         let age = self.show_age().unwrap_or_default();
         let load = match (self.value.zip(self.utilisation), self.last_known) {
             (Some((value, utilisation)), _) => {
-                let (value, capacity, percent) = (show_load(value), self.capacity, 100.0 * utilisation);
+                let value = show_load(value);
+                let capacity = self.capacity;
+                let percent = 100.0 * utilisation;
                 format!("{value} of {capacity} ({percent:.0} %), measured {age} ago")
             }
             (None, Some(last)) => {
-                let (last, limit) = (show_load(last), show_span(span(self.stale_after)));
+                let last = show_load(last);
+                let limit = show_span(span(self.stale_after));
                 format!("the last load, {last}, is {age} old (`stale_after` is {limit})")
             }
             (None, None) => "no load has arrived yet".to_owned(),

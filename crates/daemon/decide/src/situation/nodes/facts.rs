@@ -29,8 +29,10 @@ impl Nodes {
             let (scope, id) = config.read_health_key(&key)?;
             let situation = situation.in_scope(scope);
             let agreed = situation.agreed(id);
-            let Known { health, since, episode, ref why, .. } =
-                *agreed.known().filter(|_| follows || agreed.is_current())?;
+            if !follows && !agreed.is_current() {
+                return None;
+            }
+            let Known { health, since, episode, ref why, .. } = *agreed.known()?;
             let presumed = why.presumed || why.cluster_loss;
             Some((
                 key,

@@ -76,8 +76,8 @@ impl Writers {
         let mut writers = roles.into_iter().filter(|(_, role)| *role == Role::Writer);
         if let (Some((region, _)), None) = (writers.next(), writers.next()) {
             let config = &setup.config;
-            let (cluster, region) =
-                (config.clusters.name(cluster).clone(), config.regions.name(region).clone());
+            let cluster = config.clusters.name(cluster).clone();
+            let region = config.regions.name(region).clone();
             self.note_writer(storage, &cluster, &region, now);
         }
     }
@@ -188,7 +188,10 @@ impl Situation<'_> {
             return self.writer_of(cluster);
         }
         let mut writers = self.nodes.of(self.setup.config.clusters.name(cluster))?.writers();
-        let (region, _) = writers.next().filter(|_| writers.next().is_none())?;
+        let (region, _) = writers.next()?;
+        if writers.next().is_some() {
+            return None;
+        }
         self.setup.config.regions.id(region)
     }
 
@@ -201,7 +204,8 @@ impl Situation<'_> {
     /// `None`: the workflow moves nothing whose place is known, so it always has something to do.
     pub fn still_in(&self, workflow: &Workflow, region: RegionId) -> Option<Vec<String>> {
         let config = &self.setup.config;
-        let (services, clusters) = (workflow.services(), workflow.clusters());
+        let services = workflow.services();
+        let clusters = workflow.clusters();
         if services.is_empty() && clusters.is_empty() {
             return None;
         }
@@ -251,10 +255,13 @@ impl Situation<'_> {
     /// is known. `None` if it does, or if the cluster has no server there.
     pub(crate) fn takes_no_writes(&self, cluster: ClusterId, region: RegionId) -> Option<String> {
         let config = &self.setup.config;
-        let (name, here) = (config.clusters.name(cluster), config.regions.name(region));
+        let name = config.clusters.name(cluster);
+        let here = config.regions.name(region);
         let group = self.servers(cluster)?;
         config.groups[group].members.iter().find(|member| member.region == region)?;
-        if let Some(writer) = self.writer_of(cluster).filter(|_| self.writers.unasked.contains_key(&**name)) {
+        if let Some(writer) = self.writer_of(cluster)
+            && self.writers.unasked.contains_key(&**name)
+        {
             let there = config.regions.name(writer);
             return (writer != region).then(|| {
                 format!("`{name}` in {here} takes no writes: its writer has just moved to {there}")

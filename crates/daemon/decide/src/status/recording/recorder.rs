@@ -108,9 +108,10 @@ impl Recorder {
             return None;
         }
         let body = serde_json::to_string(&body).expect("keys are strings and numbers are finite");
-        match kind.is_whole() {
-            true => self.whole_octets = body.len(),
-            false => self.change_octets += body.len() + FRAME_OCTETS,
+        if kind.is_whole() {
+            self.whole_octets = body.len();
+        } else {
+            self.change_octets += body.len() + FRAME_OCTETS;
         }
         Some(Frame { at: from.now.wall, kind, body })
     }
@@ -172,7 +173,9 @@ impl Recorder {
         let mut changed = std::mem::take(&mut self.answered);
         changed.extend(&decided);
         changed.extend(redefined);
-        let (mut decisions, mut ttls, mut maps) = (Groups::new(), Groups::new(), Maps::default());
+        let mut decisions = Groups::new();
+        let mut ttls = Groups::new();
+        let mut maps = Maps::default();
         // The ids after those of the configuration belong to ALIAS records.
         for id in changed.iter().take_while(|id| id.position() < services.len()) {
             let recorded = &mut self.services[id.position()];
@@ -193,7 +196,8 @@ impl Recorder {
                 ttls.entry(ttl).or_default().push(recorded.number);
             }
         }
-        (body.decisions, body.ttls) = (decisions.into_iter().collect(), ttls.into_iter().collect());
+        body.decisions = decisions.into_iter().collect();
+        body.ttls = ttls.into_iter().collect();
     }
 }
 
@@ -230,7 +234,8 @@ fn condition(known: &Known) -> Condition {
 }
 
 fn definition(from: Sources<'_>, id: ServiceId, maps: &mut Maps) -> Definition {
-    let (config, image) = (&from.setup.config, &from.setup.image);
+    let config = &from.setup.config;
+    let image = &from.setup.image;
     let crate::zones::aliases::Given { service, choice, .. } =
         from.aliases.given(from.setup, from.traffic, id);
     let records = service.regions.iter().map(|region| {
@@ -276,7 +281,8 @@ fn decision(from: Sources<'_>, id: ServiceId) -> Decision {
         (known.health != Health::Healthy).then(|| (region.position(), condition(known)))
     });
     let gone = service.aliases.keys().filter(|region| outside.nameless.contains(&(id, **region)));
-    let out = traffic.out_of(id).filter(|_| service.switched_by == SwitchedBy::Health);
+    let out =
+        if service.switched_by == SwitchedBy::Health { traffic.out_of(id).collect() } else { Vec::new() };
     Decision {
         outcomes: outcomes.collect(),
         classes: choice.classes.clone(),
@@ -285,7 +291,7 @@ fn decision(from: Sources<'_>, id: ServiceId) -> Decision {
             by: dial.by.clone(),
             reason: dial.reason.clone(),
         }),
-        out: out.map(|region| region.position()).collect(),
+        out: out.into_iter().map(|region| region.position()).collect(),
         own: own.collect(),
         gone: gone.map(|region| region.position()).collect(),
     }
@@ -299,7 +305,8 @@ impl Maps {
     /// Equal digests mean that every client has the same class; `None` if the client's location does not matter. A
     /// release that prints these types differently gets other digests, and so reports old locations as unknown.
     pub fn of(&mut self, setup: &Setup, id: ServiceId) -> Option<u64> {
-        let (policy, audience) = (&setup.config.services[id].policy, &setup.audiences[id.position()]);
+        let policy = &setup.config.services[id].policy;
+        let audience = &setup.audiences[id.position()];
         let digest = || {
             let files = if policy.uses_latency() { setup.world.databases() } else { setup.world.layers() };
             stable_hash(format!("{files:?} {policy:?} {:?}", audience.trees()).as_bytes())

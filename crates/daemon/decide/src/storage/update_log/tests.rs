@@ -26,7 +26,8 @@ fn restored(store: &Store) -> UpdateLog {
 fn accept(ledger: &mut UpdateLog, rng: &mut fastrand::Rng, format: Format) {
     let apex = Name::parse(["x.test", "0/25.2.0.192.in-addr.arpa"][rng.usize(..2)]).unwrap();
     let mut after = ledger.newest().get(apex.as_wire()).cloned().unwrap_or_default();
-    (after.serial, after.format) = (after.serial.plus(1), format);
+    after.serial = after.serial.plus(1);
+    after.format = format;
     let count = if rng.u8(..5) == 0 { 200 } else { rng.usize(1..4) };
     let names = (0..count).map(|_| apex.child(format!("h/ {}", rng.u8(..)).as_bytes()).unwrap());
     let sets: BTreeSet<SetKey> = names.map(|name| (name.as_wire().to_vec(), RecordType::TXT)).collect();
@@ -45,8 +46,9 @@ fn accept(ledger: &mut UpdateLog, rng: &mut fastrand::Rng, format: Format) {
 fn every_transaction_leaves_the_state_after_a_whole_message() {
     for seed in 0..12 {
         let mut rng = fastrand::Rng::with_seed(seed);
-        let (mut store, mut leader, mut follower) =
-            (Store::new(), UpdateLog::default(), UpdateLog::default());
+        let mut store = Store::new();
+        let mut leader = UpdateLog::default();
+        let mut follower = UpdateLog::default();
         let mut versions = vec![content(leader.newest())];
         let upgraded_at = rng.usize(..15);
         for step in 0..200 {

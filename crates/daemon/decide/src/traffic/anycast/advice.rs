@@ -138,9 +138,10 @@ mod tests {
                 gap: is_empty.then_some(&Gap::NoCopy),
             };
             let is_safely_drained = is_drained && !is_alone && (is_covered || even_if_last);
-            let expected = match is_stopping || fails || !is_serving || is_safely_drained {
-                true => Some(Advice::Withdraw),
-                false => (is_drained || is_blind || is_alone || is_empty).then_some(Advice::LastResort),
+            let expected = if is_stopping || fails || !is_serving || is_safely_drained {
+                Some(Advice::Withdraw)
+            } else {
+                (is_drained || is_blind || is_alone || is_empty).then_some(Advice::LastResort)
             };
             assert_eq!(facts.obstacle().map(|it| it.state), expected, "{facts:?}");
         }

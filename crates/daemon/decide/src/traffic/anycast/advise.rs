@@ -54,7 +54,8 @@ impl Anycast {
     }
 
     pub(crate) fn advise(&mut self, situation: Situation<'_>, now: Now) {
-        let (config, drain) = (&situation.setup.config, self.own_drain(situation.setup));
+        let config = &situation.setup.config;
+        let drain = self.own_drain(situation.setup);
         // The predecessor has just used the store, so the time until the first connection says nothing.
         let is_resuming = self.continues && situation.sites.is_some_and(Sites::is_connecting);
         let is_other = |site: &&String| **site != config.site.name;
@@ -68,7 +69,7 @@ impl Anycast {
             is_covered: is_resuming || config.sites.iter().filter(is_other).any(takes_queries),
             blind: situation.senses.self_check.blind().map(|blind| blind.description.as_str()),
             gap: situation.storage.knowledge().and_then(Knowledge::gap),
-            alone: situation.sites.and_then(Sites::cut_off).filter(|_| !is_resuming),
+            alone: if is_resuming { None } else { situation.sites.and_then(Sites::cut_off) },
         };
         let obstacle = facts.obstacle();
         let since = match self.calm {
@@ -107,7 +108,8 @@ impl Anycast {
     ) -> Vec<Event> {
         let is_first = self.known.is_none();
         let mut before = self.known.take().unwrap_or_default();
-        let (mut known, mut news) = (BTreeMap::new(), Vec::new());
+        let mut known = BTreeMap::new();
+        let mut news = Vec::new();
         for site in &setup.config.sites {
             let stored = match storage.sites() {
                 // A leader that was replaced unnoticed could otherwise drain the last site.
@@ -130,13 +132,15 @@ impl Anycast {
         self.known = Some(known);
         // The previous process has reported what was stored before the start.
         let mut events = Vec::new();
-        for (site, expires, owner, reason) in news.into_iter().filter(|_| !is_first) {
-            let what = if expires.is_some() { SitesEvent::Drained } else { SitesEvent::Released };
-            let by = owner.as_ref().map(|owner| format!(", by order of {owner}")).unwrap_or_default();
-            let description = format!("{}{by}: {reason}", describe_order(&site, expires));
-            events.push(Event::Sites { what, description });
-            if storage.storeless().is_none() {
-                storage.remark(now.wall, Remark::SiteDrain { site, expires, owner, reason });
+        if !is_first {
+            for (site, expires, owner, reason) in news {
+                let what = if expires.is_some() { SitesEvent::Drained } else { SitesEvent::Released };
+                let by = owner.as_ref().map(|owner| format!(", by order of {owner}")).unwrap_or_default();
+                let description = format!("{}{by}: {reason}", describe_order(&site, expires));
+                events.push(Event::Sites { what, description });
+                if storage.storeless().is_none() {
+                    storage.remark(now.wall, Remark::SiteDrain { site, expires, owner, reason });
+                }
             }
         }
         events
@@ -152,7 +156,7 @@ impl Anycast {
             Some((known, ends)) if *known == order => ends.is_some(),
             _ => order.expires > Some(now.wall),
         };
-        order.drain_of(site).filter(|_| is_in_force)
+        if is_in_force { order.drain_of(site) } else { None }
     }
 
     /// Objects unless another site is known to be announced normally.

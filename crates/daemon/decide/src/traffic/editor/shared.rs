@@ -79,7 +79,9 @@ impl TrafficEditor<'_> {
                 }
             }
             StateKey::Release(region) => {
-                if let Some(region) = config.regions.id(region).filter(|_| text.is_some()) {
+                if text.is_some()
+                    && let Some(region) = config.regions.id(region)
+                {
                     self.traffic.release_places(region);
                     self.end_cooldown(region, now.wall);
                 }
@@ -101,8 +103,10 @@ impl TrafficEditor<'_> {
         let region = name.to_owned();
         match stored {
             Some(stored) => {
-                let (kind, expires) = (stored.kind.as_str().to_owned(), stored.expires.at);
-                let (owner, reason) = (stored.owner.clone(), stored.reason.clone());
+                let kind = stored.kind.as_str().to_owned();
+                let expires = stored.expires.at;
+                let owner = stored.owner.clone();
+                let reason = stored.reason.clone();
                 self.events.push(Event::Overridden { region, kind, owner, reason, expires });
                 self.traffic.set_override(id, stored);
             }

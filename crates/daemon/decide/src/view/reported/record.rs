@@ -30,8 +30,12 @@ impl ReportedFacts {
         by: Option<By>,
         now: Now,
     ) {
-        if let Some(why) = trouble.clone().filter(|_| storage.storeless().is_none() && by.is_some()) {
-            let (zone, (owner, reason)) = (zone.as_ref().map(ToString::to_string), owner_and_reason(by));
+        if let Some(why) = trouble.clone()
+            && storage.storeless().is_none()
+            && by.is_some()
+        {
+            let zone = zone.as_ref().map(ToString::to_string);
+            let (owner, reason) = owner_and_reason(by);
             storage.remark(now.wall, Remark::ReloadRefused { zone, why, owner, reason });
         }
         let refused = &mut self.refused_reloads;

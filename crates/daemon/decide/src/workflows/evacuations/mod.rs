@@ -151,7 +151,8 @@ impl Evacuations {
             let drains = open.goal != Goal::Return
                 && states.iter().all(|it| *it == StepState::Moved)
                 && planner.latecomers(open).is_empty();
-            return Some(Due::End(open.region_order(now.wall).filter(|_| drains).map(|it| open.signed(it))));
+            let order = if drains { open.region_order(now.wall) } else { None };
+            return Some(Due::End(order.map(|it| open.signed(it))));
         }
         if planner.situation.obstacle_to_steps(open).is_some() {
             return None;
@@ -264,7 +265,7 @@ impl Evacuations {
         let obstacle = |it| {
             older
                 .and(situation.obstacle_to_evacuations())
-                .or_else(|| situation.obstacle_to_steps(it).filter(|_| situation.is_switched_off()))
+                .or_else(|| if situation.is_switched_off() { situation.obstacle_to_steps(it) } else { None })
         };
         let mut views =
             Vec::from_iter(self.stored.iter().map(|(_, it)| it.view(self.states(planner, it), obstacle(it))));
@@ -310,8 +311,11 @@ impl Planner<'_> {
     /// The services that a drain would leave behind after all steps, because they were added or dialled back meanwhile.
     fn latecomers(&self, evacuation: &Evacuation) -> Vec<&str> {
         let config = &self.situation.setup.config;
-        let drained =
-            config.regions.id(&evacuation.region).filter(|_| matches!(evacuation.goal, Goal::DrainFor(_)));
+        let drained = if matches!(evacuation.goal, Goal::DrainFor(_)) {
+            config.regions.id(&evacuation.region)
+        } else {
+            None
+        };
         let services = drained.into_iter().flat_map(|id| self.situation.staying(id).services);
         services.map(|id| &**config.services.name(id)).collect()
     }

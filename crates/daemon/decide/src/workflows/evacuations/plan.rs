@@ -28,7 +28,8 @@ impl Evacuations {
         else {
             return Err(RefusedKind::Invalid.because("the order begins no evacuation"));
         };
-        let (config, id) = (&situation.setup.config, situation.region(&region)?);
+        let config = &situation.setup.config;
+        let id = situation.region(&region)?;
         if !(1..=EXECUTIONS_MAX).contains(&(parallel as usize)) {
             return Err(
                 RefusedKind::Invalid.because(format!("`--parallel` must be between 1 and {EXECUTIONS_MAX}"))
@@ -122,7 +123,7 @@ impl Situation<'_> {
             ));
         }
         // The moves may end the objections of the drain's guards, so those apply only at the end.
-        let drain = evacuation.region_order(now.wall).filter(|_| evacuation.goal != Goal::Return);
+        let drain = if evacuation.goal == Goal::Return { None } else { evacuation.region_order(now.wall) };
         let drain = drain.map(|it| {
             if evacuation.steps.is_empty() {
                 it
@@ -135,11 +136,11 @@ impl Situation<'_> {
 
     /// Why no workflow of an evacuation can start now.
     pub(super) fn obstacle_to_steps(&self, evacuation: &Evacuation) -> Option<String> {
-        self.automation()
-            .because
-            .into_iter()
-            .next()
-            .filter(|_| evacuation.steps.iter().any(|it| it.shares.is_none()))
+        if evacuation.steps.iter().any(|it| it.shares.is_none()) {
+            self.automation().because.into_iter().next()
+        } else {
+            None
+        }
     }
 
     fn steps_out(
@@ -148,7 +149,8 @@ impl Situation<'_> {
         departed: &mut Departed,
         now: Now,
     ) -> Result<Vec<EvacuationStep>, String> {
-        let (config, staying) = (&self.setup.config, self.staying(region));
+        let config = &self.setup.config;
+        let staying = self.staying(region);
         departed.services.extend(staying.services.iter().map(|id| config.services.name(*id).to_string()));
         departed.databases.extend(staying.clusters.iter().map(|id| config.clusters.name(*id).to_string()));
         let steps = self.steps_for(staying, region, None, now)?;
@@ -195,7 +197,8 @@ impl Situation<'_> {
 
     /// The part of `wanted` that is in a region, with all there that shares its databases.
     fn staying_of(&self, wanted: Staying, region: RegionId) -> Staying {
-        let (fleet, all) = (&self.setup.fleet, self.staying(region));
+        let fleet = &self.setup.fleet;
+        let all = self.staying(region);
         let clusters = fleet.linked(wanted.clusters);
         let services = clusters.iter().flat_map(|id| fleet.users(*id)).chain(wanted.services);
         Staying {

@@ -51,7 +51,8 @@ impl Published {
         for (workflow, all) in own {
             all.iter().for_each(|it| alike.entry(it).or_default().push(workflow.clone()));
         }
-        let (mut alike, mut size) = (Vec::from_iter(alike), 0);
+        let mut alike = Vec::from_iter(alike);
+        let mut size = 0;
         alike.sort_by_key(|(it, _)| std::cmp::Reverse(it.result));
         let fitting = alike.into_iter().take_while(|entry| {
             size += serde_json::json!(entry).to_string().len();
@@ -103,7 +104,7 @@ impl SiteFacts {
             oversight.protection().into_iter().filter(|it| it.reason == Some(Unprotected::NotApplying));
         Self {
             closed,
-            disarmed: arming.disarmed().filter(|_| storage.decides()),
+            disarmed: if storage.decides() { arming.disarmed() } else { None },
             votes: votes.collect(),
             backlogs: backlogs.map(|it| (it.cluster, it.why)).collect(),
             faults: channels.into_iter().chain(others).take(FAULTS_MAX).collect(),
@@ -115,16 +116,18 @@ impl SiteFacts {
     pub fn combine(&self, setup: &Setup, mut own: Rehearsals, store_doubt: Option<&str>) -> Rehearsed {
         let config = &setup.config;
         for workflow in &setup.workflows {
-            let closed =
-                self.closed.as_ref().or(self.disarmed.as_ref().filter(|_| !workflow.clusters().is_empty()));
+            let disarmed = if workflow.clusters().is_empty() { None } else { self.disarmed.as_ref() };
+            let closed = self.closed.as_ref().or(disarmed);
             let backlog =
                 workflow.clusters().into_iter().find_map(|id| self.backlogs.get(&**config.clusters.name(id)));
             for rehearsal in own.get_mut(&workflow.name).into_iter().flatten() {
                 backlog.inspect(|why| rehearsal.limit_to(Survival::Unknown, why));
                 closed.inspect(|why| rehearsal.limit_to(Survival::Fails, why));
-                store_doubt
-                    .filter(|_| rehearsal.lost.writer_of.is_none())
-                    .inspect(|why| rehearsal.limit_to(Survival::Unknown, why));
+                if let Some(why) = store_doubt
+                    && rehearsal.lost.writer_of.is_none()
+                {
+                    rehearsal.limit_to(Survival::Unknown, why);
+                }
             }
         }
         let published = serde_json::json!(Published::new(&own, &self.faults)).to_string().into();

@@ -61,7 +61,9 @@ impl Primary {
     fn start(setup: Arc<Setup>) -> Self {
         let now = Now { mono: Mono(Duration::from_secs(100)), wall: Timestamp::UNIX_EPOCH };
         let daemon = daemon(setup, 1, &BTreeMap::new());
-        let (table, store, events) = (Arc::new(empty()), BTreeMap::new(), Vec::new());
+        let table = Arc::new(empty());
+        let store = BTreeMap::new();
+        let events = Vec::new();
         let mut primary = Self { daemon, table, store, epoch: 1, now, events };
         primary.advance();
         primary
@@ -107,15 +109,16 @@ impl Primary {
     fn drain(&mut self, region: &str, out: bool) {
         let region = region.to_owned();
         let expires = self.now.wall.checked_add(jiff::SignedDuration::from_hours(1)).unwrap();
-        let what = match out {
-            true => OrderKind::Override {
+        let what = if out {
+            OrderKind::Override {
                 region,
                 kind: OverrideKind::Drain,
                 expires,
                 even_if_empty: true,
                 even_if_overloaded: false,
-            },
-            false => OrderKind::Release { region },
+            }
+        } else {
+            OrderKind::Release { region }
         };
         let order = Order { owner: "a test".to_owned(), reason: "a test".to_owned(), what };
         self.daemon.order(order, self.now).unwrap();
@@ -136,7 +139,8 @@ impl Primary {
     }
 
     fn records(&self) -> BTreeSet<Vec<u8>> {
-        let (mut walk, mut records) = (self.table.image().contents(0), self.zone().dynamic.to_vec());
+        let mut walk = self.table.image().contents(0);
+        let mut records = self.zone().dynamic.to_vec();
         while let Some(node) = walk.next(self.table.image()) {
             node.push_records(&mut records);
         }
@@ -189,7 +193,8 @@ fn only_a_changed_answer_creates_a_version() {
     let mut primary = Primary::start(setup(COUNTED, "serve_all", 1, "a", None));
     let pass = || Finding::Pass("connected".to_owned());
     (0..5).for_each(|_| primary.probe(pass()));
-    let (serial, mut ttls) = (primary.zone().serial, BTreeSet::new());
+    let serial = primary.zone().serial;
+    let mut ttls = BTreeSet::new();
     for finding in [Finding::Fail("refused".to_owned()), pass(), Finding::Fail("refused".to_owned()), pass()]
     {
         primary.probe(finding);
@@ -252,7 +257,9 @@ fn incremental_transfers_always_yield_the_newest_version() {
     let mut differences = 0;
     for _ in 0..40 {
         let hosts = |rng: &mut Rng| "abcde".chars().filter(|_| rng.bool()).collect::<String>();
-        let (mut rules, mut serial, mut now) = (rng.choice([KEPT, COUNTED]).unwrap(), 100, hosts(&mut rng));
+        let mut rules = rng.choice([KEPT, COUNTED]).unwrap();
+        let mut serial = 100;
+        let mut now = hosts(&mut rng);
         let mut secondaries: [Secondary; 4] = Default::default();
         // One secondary comes from another primary, which published other records under this serial.
         let other = Primary::start(setup(KEPT, "servfail", serial, &hosts(&mut rng), None));

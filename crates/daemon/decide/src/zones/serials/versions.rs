@@ -38,10 +38,7 @@ impl VersionedZone {
         if self.pending.is_none() && !self.follows_services() && !shared_has_changed {
             return (false, None);
         }
-        let dynamic = match self.follows_services() {
-            true => image.dynamic_records(number, given),
-            false => Vec::new(),
-        };
+        let dynamic = if self.follows_services() { image.dynamic_records(number, given) } else { Vec::new() };
         let pending = self.pending.take();
         match self.count {
             Count::Here => self.count(pending, dynamic, now),
@@ -53,7 +50,8 @@ impl VersionedZone {
     /// Makes the next version under the serial of the file.
     pub(super) fn follow(&mut self, pending: Option<Pending>) -> (bool, Option<Event>) {
         let Some(Pending { change, soa, digest, new, by_update, .. }) = pending else { return (false, None) };
-        let (old, before) = (Arc::clone(&self.state), self.published);
+        let old = Arc::clone(&self.state);
+        let before = self.published;
         let serial = serial_of(&soa).unwrap_or_default();
         let digest = if digest == 0 || old.rules.allow.is_empty() { 0 } else { whole(digest, &soa, &[]) };
         let ceiling = if serial.is_newer_than(before.ceiling) { serial } else { before.ceiling };
@@ -106,7 +104,8 @@ impl VersionedZone {
         dynamic: Vec<u8>,
         now: Now,
     ) -> (bool, Option<Event>) {
-        let (old, mut next) = (Arc::clone(&self.state), self.published);
+        let old = Arc::clone(&self.state);
+        let mut next = self.published;
         let wanted = pending.as_ref().and_then(|pending| serial_of(&pending.soa)).unwrap_or(old.serial);
         let policy = self.policy;
         let next_after = |serial: Serial| next_serial(policy, wanted, serial, now);
@@ -117,7 +116,8 @@ impl VersionedZone {
             if !same {
                 next.serial = next_after(next.ceiling);
             }
-            (next.digest, next.sealed) = (digest, false);
+            next.digest = digest;
+            next.sealed = false;
             next.ceiling = next.serial.plus(SERIALS_RESERVED);
             self.publish(next, &soa, dynamic);
             return (true, Some(version_event(&self.state, None, None, None, false)));

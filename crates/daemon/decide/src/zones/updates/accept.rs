@@ -127,7 +127,8 @@ impl Updater<'_> {
         sender: &Sender,
         now: Now,
     ) -> Result<Vec<Event>, Refusal> {
-        let (config, image) = (Arc::clone(&self.setup.config), Arc::clone(self.publisher.image()));
+        let config = Arc::clone(&self.setup.config);
+        let image = Arc::clone(self.publisher.image());
         let number = Name::parse(zone).ok().and_then(|name| image.zone(name.as_wire()));
         let file = number.and_then(|number| Some((number, config.zones.get(usize::from(number))?)));
         // The site that took the message has the zone, so the client should try again after the reloads.
@@ -232,12 +233,14 @@ impl Updater<'_> {
     ) -> Result<(String, Event), String> {
         let parse =
             |text: &str| Name::parse(text).map_err(|why| format!("`{text}` is not a valid name: {why}"));
-        let (apex, name) = (parse(zone)?, name.map(parse).transpose()?);
+        let apex = parse(zone)?;
+        let name = name.map(parse).transpose()?;
         let known = |text: &str| {
             RecordType::parse(text.as_bytes()).ok_or_else(|| format!("`{text}` is not a record type"))
         };
         let rtype = rtype.map(known).transpose()?;
-        let (format, image) = (self.format_for_updates()?, Arc::clone(self.publisher.image()));
+        let format = self.format_for_updates()?;
+        let image = Arc::clone(self.publisher.image());
         // The updates of a zone that is no longer configured stay stored, and can be removed too.
         let number = image.zone(apex.as_wire()).unwrap_or(u16::MAX);
         let stored = self.updates.newest().get(apex.as_wire()).cloned().unwrap_or_default();
@@ -272,7 +275,8 @@ impl Updater<'_> {
     fn draft<'d>(&self, image: &'d Image, number: u16, apex: &Name, format: Format, now: Now) -> Draft<'d> {
         let before = self.updates.newest().get(apex.as_wire()).cloned().unwrap_or_default();
         let mut after = before.clone();
-        (after.format, after.at) = (format, Some(now.wall));
+        after.format = format;
+        after.at = Some(now.wall);
         Draft { image, number, before, after, touched: BTreeMap::new() }
     }
 
@@ -349,8 +353,8 @@ impl Updater<'_> {
                 && before.alias_problem(target).is_some()
         };
         let targets = after.local_targets().iter().filter(|(zone, _)| adds_alias || *zone == draft.number);
-        let mut problems =
-            targets.filter_map(|(_, target)| after.alias_problem(target).filter(|_| !was_broken(target)));
+        let mut problems = targets
+            .filter_map(|(_, target)| if was_broken(target) { None } else { after.alias_problem(target) });
         problems
             .next()
             .map(|problem| format!("the target of an alias would not be usable: {}", problem.message))
@@ -358,7 +362,8 @@ impl Updater<'_> {
 
     /// Refuses changes that make a zone larger than the store allows.
     fn check_limits(&self, draft: &Draft<'_>, apex: &Name) -> Result<(), String> {
-        let (before, after) = (draft.before.size(), draft.after.size());
+        let before = draft.before.size();
+        let after = draft.after.size();
         let (max, store) = if self.storage.is_shared() {
             (SHARED_MAX, "etcd")
         } else {

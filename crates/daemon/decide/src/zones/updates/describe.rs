@@ -14,7 +14,9 @@ const NAMED_MAX: usize = 10;
 pub fn conflicts(image: &Image, zone: u16) -> Vec<String> {
     let Some(apex) = image.apexes().nth(zone.into()).map(ShowName) else { return Vec::new() };
     let each = image.conflicts(zone).map(|(name, conflict)| {
-        let (name, rtype, reason) = (ShowName(name), conflict.rtype, &conflict.reason);
+        let name = ShowName(name);
+        let rtype = conflict.rtype;
+        let reason = &conflict.reason;
         let effect = if conflict.is_served() { "is served with a lower TTL" } else { "is stored but not served" };
         format!("the update of {name} {rtype} {effect}: {reason}; `pointsman zone reset {apex} {name} {rtype}` removes it")
     });
@@ -45,7 +47,8 @@ pub fn overridden(image: &Image, zone: u16) -> Vec<String> {
     };
     let mut sets = updates.iter().filter(differs);
     let each = sets.by_ref().take(NAMED_MAX).map(|(name, UpdatedSet { set, by, .. })| {
-        let (name, rtype) = (ShowName(name), set.rtype);
+        let name = ShowName(name);
+        let rtype = set.rtype;
         format!(
             "{name} {rtype} was changed by an update {}, and is not answered as the file says; \
              `pointsman zone reset {apex} {name} {rtype}` restores the records of the file",

@@ -37,9 +37,10 @@ pub fn read_updates(state: &[(String, String)]) -> Result<Updates, String> {
             serde_json::from_str::<String>(text).ok()?.into(),
         ))
     });
-    let (ledger, unreadable) = match state.iter().any(|(key, _)| pointsman_store_protocol::is_copy_key(key)) {
-        true => UpdateLog::restore(copy),
-        false => UpdateLog::restore(state.iter().map(|(key, text)| (key.as_str(), text.into()))),
+    let (ledger, unreadable) = if state.iter().any(|(key, _)| pointsman_store_protocol::is_copy_key(key)) {
+        UpdateLog::restore(copy)
+    } else {
+        UpdateLog::restore(state.iter().map(|(key, text)| (key.as_str(), text.into())))
     };
     unreadable.map_or_else(|| Ok(ledger.stored().clone()), Err)
 }

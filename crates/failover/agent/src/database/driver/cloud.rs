@@ -47,12 +47,10 @@ impl<S: Server> Attempt<'_, S> {
     /// The transactions of a standby. Its role is read afterwards, so none of them is its own.
     async fn standby_cut(&mut self, id: ServerId) -> CallResult<TookOver> {
         let cut = self.survey.session(id)?.cut(self.task).await?;
-        match self.survey.read_state(id).await?.is_primary() {
-            true => Err(not_applied(
-                format!("{} was promoted meanwhile", self.task.op.region),
-                RetryAdvice::Backoff,
-            )),
-            false => Ok(TookOver { late: false, ..cut }),
+        if self.survey.read_state(id).await?.is_primary() {
+            Err(not_applied(format!("{} was promoted meanwhile", self.task.op.region), RetryAdvice::Backoff))
+        } else {
+            Ok(TookOver { late: false, ..cut })
         }
     }
 

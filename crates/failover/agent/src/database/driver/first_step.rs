@@ -19,10 +19,12 @@ impl<S: Server> Attempt<'_, S> {
 
     /// Ends the attempt if the outage that has caused it may be over.
     pub(super) fn yield_if_over(&self) -> crate::CallResult<()> {
-        let reason = match self.task.agents.is_withdrawn.load(Ordering::Relaxed) {
-            _ if !self.is_before_first_step() => None,
-            true => Some("the outage is over".to_owned()),
-            false => reason_to_yield(self.survey.snapshot(), &self.request()),
+        let reason = if !self.is_before_first_step() {
+            None
+        } else if self.task.agents.is_withdrawn.load(Ordering::Relaxed) {
+            Some("the outage is over".to_owned())
+        } else {
+            reason_to_yield(self.survey.snapshot(), &self.request())
         };
         reason.map_or(Ok(()), |reason| Err(Outcome::yielded(reason)))
     }

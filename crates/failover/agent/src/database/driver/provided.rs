@@ -50,8 +50,8 @@ impl<S: Server> Attempt<'_, S> {
     }
 
     pub(super) fn note_earlier_demotion(&mut self) {
-        if let Some((id, since)) =
-            demoted(self.survey.snapshot(), &self.request()).filter(|_| self.promotes())
+        if let Some((id, since)) = demoted(self.survey.snapshot(), &self.request())
+            && self.promotes()
         {
             self.report.demoted = Some(id);
             self.report.shut_out(id, Vec::new(), since);

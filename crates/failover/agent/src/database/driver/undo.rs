@@ -18,9 +18,10 @@ impl<'a, S: Server> Attempt<'a, S> {
     pub(super) async fn give_back(&mut self, task: Task<'a>) -> Result<(ServerId, Vec<String>), String> {
         // The deadline may have interrupted a statement or a transaction, so the sessions cannot be used any more.
         let was_interrupted = self.task.deadline.over();
-        match was_interrupted {
-            true => self.survey.reopen(task).await,
-            false => self.survey.continue_as(task).await,
+        if was_interrupted {
+            self.survey.reopen(task).await;
+        } else {
+            self.survey.continue_as(task).await;
         }
         if let Some(id) = self.report.retired {
             self.resume(task, id, was_interrupted).await?;
@@ -79,7 +80,8 @@ impl<'a, S: Server> Attempt<'a, S> {
             return Err("a session has ended meanwhile".to_owned());
         }
         self.survey.hosts.resume(task, id).await?;
-        (self.report.retired, self.report.retirement) = (None, None);
+        self.report.retired = None;
+        self.report.retirement = None;
         // The first observation only ends the session that the shutdown has broken.
         self.survey.refresh(Depth::State).await;
         while self.survey.snapshot().state(id).is_none() && pause(task.deadline.less(SETTLES_WITHIN)).await {

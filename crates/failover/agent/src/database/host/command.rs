@@ -20,7 +20,8 @@ pub(in crate::database) async fn run(
     match program::run_for(OUTPUT_BYTES_MAX, name, arguments, variable, deadline).await {
         Ok(ended) if ended.status.is_some_and(|status| status.success()) => Ok(ended.stdout),
         Ok(ended) => {
-            let (stdout, stderr) = (last_lines(&ended.stdout), last_lines(&ended.stderr));
+            let stdout = last_lines(&ended.stdout);
+            let stderr = last_lines(&ended.stderr);
             Err(io::Error::other(Ended { stdout, stderr, ..ended }.describe(limit)))
         }
         Err(NotRun::Start(why) | NotRun::Wait(why)) => {

@@ -57,7 +57,9 @@ impl<'a, L: Layout> Directory<'a, L> {
         self,
         work: impl FnOnce(Directory<'_, L>) -> T + Send + 'static,
     ) -> io::Result<T> {
-        let (data, place, keep_for) = (self.data.to_owned(), self.work.to_owned(), self.keep_for);
+        let data = self.data.to_owned();
+        let place = self.work.to_owned();
+        let keep_for = self.keep_for;
         let run = move || work(Directory { data: &data, work: &place, keep_for, layout: PhantomData });
         Ok(tokio::task::spawn_blocking(run).await?)
     }
@@ -70,7 +72,9 @@ impl<'a, L: Layout> Directory<'a, L> {
             let hint = format!("create it, or correct `{key}` in the agent's file");
             fs::metadata(path).map_err(|why| io::Error::other(format!("{}: {why}: {hint}", path.display())))
         };
-        let (data, work, above) = (read("data", self.data)?, read("work", self.work)?, read("data", parent)?);
+        let data = read("data", self.data)?;
+        let work = read("work", self.work)?;
+        let above = read("data", parent)?;
         if self.data.is_symlink() {
             return refuse(self.data, "is a symbolic link: configure the directory that it points to");
         }
@@ -112,7 +116,9 @@ impl<'a, L: Layout> Directory<'a, L> {
         self.blocking(move |directory| directory.tidy(needed)).await?;
         let (free, _) = self.space()?;
         if needed > free {
-            let (work, needed, free) = (self.work.display(), Lag::Bytes(needed), Lag::Bytes(free));
+            let work = self.work.display();
+            let needed = Lag::Bytes(needed);
+            let free = Lag::Bytes(free);
             return Err(io::Error::other(format!(
                 "{work} has {free} free, and {needed} are needed: add space, or remove the copies that `pointsman status` \
                  lists with `pointsman agent discard`"
@@ -250,7 +256,8 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
 
 /// Whether a process works in this data directory, as every process of its server does.
 pub(in crate::database) fn has_process(data: &Path, pid: i32) -> io::Result<bool> {
-    let (own, other) = (fs::metadata(data)?, fs::metadata(format!("/proc/{pid}/cwd"))?);
+    let own = fs::metadata(data)?;
+    let other = fs::metadata(format!("/proc/{pid}/cwd"))?;
     Ok((own.dev(), own.ino()) == (other.dev(), other.ino()))
 }
 

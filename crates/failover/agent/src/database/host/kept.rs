@@ -156,7 +156,8 @@ impl<L: Layout> Directory<'_, L> {
 pub(in crate::database) fn discard(path: &Path, is_in_use: impl Fn(&Path) -> bool) -> io::Result<()> {
     let path = at(path, path.canonicalize())?;
     let work = path.parent().filter(|work| has_name_of_copy(&path) && work.join(directory::LOCK).exists());
-    let Some(work) = work.filter(|_| path.is_dir()) else {
+    let work = if path.is_dir() { work } else { None };
+    let Some(work) = work else {
         let hint = "`pointsman status` lists them";
         return Err(io::Error::other(format!(
             "{} is not a copy that a rejoin has kept: {hint}",

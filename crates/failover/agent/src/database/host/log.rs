@@ -36,7 +36,8 @@ const ROUTINE: [&str; 6] = [
 
 /// Remembers a log file of the running server, which cannot be asked once it fails to start.
 pub(in crate::database) fn remember<P>(host: &DatabaseHost<P>, log: &Path) {
-    let (file, log) = (host.work.join(REMEMBERED), log.to_string_lossy());
+    let file = host.work.join(REMEMBERED);
+    let log = log.to_string_lossy();
     if Path::new(&*log).is_file() && !fs::read_to_string(&file).is_ok_and(|known| known == log) {
         // Without it, a message only lacks these lines.
         let _ = directory::write(&file, &log);
@@ -74,7 +75,8 @@ fn files<P>(host: &DatabaseHost<P>) -> Vec<PathBuf> {
 }
 
 fn tail(path: &Path) -> Option<String> {
-    let (mut file, mut bytes) = (File::open(path).ok()?, Vec::new());
+    let mut file = File::open(path).ok()?;
+    let mut bytes = Vec::new();
     file.seek(SeekFrom::Start(file.metadata().ok()?.len().saturating_sub(TAIL_BYTES))).ok()?;
     file.take(TAIL_BYTES).read_to_end(&mut bytes).ok()?;
     Some(String::from_utf8_lossy(&bytes).into_owned())
@@ -82,11 +84,12 @@ fn tail(path: &Path) -> Option<String> {
 
 /// The last serious lines with their details, each text only once.
 fn serious_lines(log: &str) -> Vec<String> {
-    let (mut found, mut follows_serious) = (Vec::<(&str, &str)>::new(), false);
+    let mut found = Vec::<(&str, &str)>::new();
+    let mut follows_serious = false;
     for line in log.lines() {
-        let detail = line.find("DETAIL:").filter(|_| follows_serious);
+        let detail = if follows_serious { line.find("DETAIL:") } else { None };
         let mark = SERIOUS.iter().find_map(|mark| line.find(mark));
-        let mark = mark.filter(|_| !ROUTINE.iter().any(|routine| line.contains(routine)));
+        let mark = if ROUTINE.iter().any(|routine| line.contains(routine)) { None } else { mark };
         follows_serious = mark.is_some();
         if let Some(text) = mark.or(detail).map(|at| &line[at..]) {
             found.retain(|(known, _)| *known != text);

@@ -20,12 +20,14 @@ pub(in crate::database) async fn while_writing<T>(
     copy: impl Future<Output = T>,
 ) -> io::Result<T> {
     let silence = async {
-        let (mut last, mut unchanged) = (None, 0);
+        let mut last = None;
+        let mut unchanged = 0;
         while unchanged < INSPECTIONS {
             tokio::time::sleep(limit / INSPECTIONS).await;
             let directory = directory.to_owned();
             let now = spawn_blocking(move || last_write(&directory)).await.ok().flatten();
-            (last, unchanged) = (now, if now == last { unchanged + 1 } else { 0 });
+            unchanged = if now == last { unchanged + 1 } else { 0 };
+            last = now;
         }
     };
     tokio::select! {

@@ -18,7 +18,10 @@ use crate::{CallResult, not_applied, unknown};
 /// Resumes a replica's replication, once per session. A replica that is waiting to reconnect (one minute by default)
 /// reconnects now. A replica is started if an earlier attempt stopped it, but not if somebody else did.
 pub(super) async fn connect(target: &mut Node, task: Task<'_>) -> CallResult<()> {
-    let Some(source) = target.state.source.as_ref().filter(|_| !target.nudged) else { return Ok(()) };
+    let Some(source) = target.state.source.as_ref() else { return Ok(()) };
+    if target.nudged {
+        return Ok(());
+    }
     let Some(trouble) = source.trouble() else { return Ok(()) };
     let key = task.call.idempotency_key();
     let stopped_by_us =
@@ -63,12 +66,11 @@ pub(super) async fn replay(
             let discards = state.product == Product::Mariadb
                 && !source.started
                 && state.executed.lacks(&state.received) > 0;
-            let fix = match discards {
-                true => {
-                    "if the writer is lost, copy the relay log first: it has these transactions, and the required START \
+            let fix = if discards {
+                "if the writer is lost, copy the relay log first: it has these transactions, and the required START \
                          REPLICA discards it"
-                }
-                false => "START REPLICA there",
+            } else {
+                "START REPLICA there"
             };
             return Err(not_applied(format!("{lacks}: {why}; {fix}."), RetryAdvice::Backoff));
         }
@@ -94,7 +96,8 @@ async fn blockers(target: &mut Node, task: Task<'_>) -> Result<Option<String>, M
     let kills = rows
         .iter()
         .filter_map(|row| Some(format!(" KILL {}; ({})", row.first()?.as_ref()?, row.get(1)?.as_ref()?)));
-    let (kills, region): (String, _) = (kills.collect(), target.region());
+    let kills: String = kills.collect();
+    let region = target.region();
     Ok((!kills.is_empty())
         .then(|| format!("; it waits for a lock. To end the sessions that may hold it, on {region}:{kills}")))
 }

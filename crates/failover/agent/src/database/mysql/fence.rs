@@ -57,7 +57,8 @@ pub(super) async fn fence(
     begun: &mut Option<Vec<String>>,
 ) -> CallResult<Fence> {
     let region = node.region().to_owned();
-    let (wrote, recorded) = (node.role() != ServerRole::Idle, fencing.record);
+    let wrote = node.role() != ServerRole::Idle;
+    let recorded = fencing.record;
     let notes = Notes { was_writer: Some(fencing.was_writer), ..Notes::default() };
     let entry = Entry { number: None, owed: None, notes };
     let may_bypass =
@@ -70,9 +71,10 @@ pub(super) async fn fence(
     }
     // From here on applications may be without a writer, even if Pointsman ends.
     *begun = wrote.then(Vec::new);
-    match fencing.was_writer {
-        true => shut_between_statements(node, task).await?,
-        false => shut(node, task).await?,
+    if fencing.was_writer {
+        shut_between_statements(node, task).await?;
+    } else {
+        shut(node, task).await?;
     }
     pointsman_log::info!(region, "the server refuses writes");
     end_sessions(node, task).await.map_err(|error| unfinished(&region, &error))?;

@@ -26,7 +26,8 @@ pub(super) async fn obstacle(node: &Node, task: Task<'_>) -> Option<String> {
 
 /// Makes a server replicate from the writer. Returns what was done or what remains to be done, for operators.
 pub(super) async fn follow(node: &mut Node, task: Task<'_>, writer: &DatabaseNode) -> String {
-    let (region, new) = (task.op.name_of(&node.spec), task.op.name_of(writer));
+    let region = task.op.name_of(&node.spec);
+    let new = task.op.name_of(writer);
     super::role::give_up(node, task).await;
     let Some((user, password)) = task.op.mysql.as_ref().and_then(|op| op.replication.as_ref()) else {
         let statements = statements(node, &writer.target.address, task, ("'…'", "'…'"));
@@ -48,9 +49,10 @@ pub(super) async fn follow(node: &mut Node, task: Task<'_>, writer: &DatabaseNod
 
 async fn change(node: &mut Node, task: Task<'_>, statements: &[String]) -> CallResult<()> {
     for statement in statements {
-        match statement.starts_with("STOP") {
-            true => stop_replicating(node, task, statement).await?,
-            false => node.change(task, "cannot follow the new writer", statement).await?,
+        if statement.starts_with("STOP") {
+            stop_replicating(node, task, statement).await?;
+        } else {
+            node.change(task, "cannot follow the new writer", statement).await?;
         }
     }
     seal(node, task).await
@@ -80,11 +82,13 @@ pub(super) fn change_source(
     more: &[(String, String)],
 ) -> String {
     // Before MySQL 8.0.23 the keywords are those of MariaDB.
-    let (statement, prefix) = match node.state.product == Product::Mariadb || node.version() < (8, 0, 23) {
-        true => ("CHANGE MASTER TO", "MASTER"),
-        false => ("CHANGE REPLICATION SOURCE TO", "SOURCE"),
+    let (statement, prefix) = if node.state.product == Product::Mariadb || node.version() < (8, 0, 23) {
+        ("CHANGE MASTER TO", "MASTER")
+    } else {
+        ("CHANGE REPLICATION SOURCE TO", "SOURCE")
     };
-    let (host, port) = (quoted(&to.host), to.port);
+    let host = quoted(&to.host);
+    let port = to.port;
     let encrypted = task.op.nodes.iter().any(|known| known.target.tls != PostgresTls::Disable);
     let tls = if encrypted { format!(", {prefix}_SSL = 1") } else { String::new() };
     let by_gtid = match node.state.product {

@@ -21,7 +21,8 @@ pub(super) async fn defects(
     task: Task<'_>,
     depth: Depth,
 ) -> Result<Vec<Defect>, MysqlFailure> {
-    let (name, user) = (task.op.name_of(&node.spec), node.spec.target.user.clone());
+    let name = task.op.name_of(&node.spec);
+    let user = node.spec.target.user.clone();
     let lacking = node.lacking(task).await?.into_iter();
     let mut defects: Vec<Defect> = lacking
         .map(|lacks| {
@@ -51,7 +52,9 @@ pub(super) async fn defects(
             if is_next { Defect::unfit(setting, what) } else { Defect::new(Concern::Readiness, what) };
         defects.push(defect.fix([format!("SET GLOBAL {setting} = 1000;")]));
     }
-    if let Some(setting) = settings.read_only_by_default().filter(|_| node.role() != ServerRole::Writer) {
+    if let Some(setting) = settings.read_only_by_default()
+        && node.role() != ServerRole::Writer
+    {
         let what = format!("applications would get read-only transactions on {name}: {setting} is ON");
         defects.push(Defect::unfit(setting, what).fix([format!("SET GLOBAL {setting} = OFF;")]));
     }
@@ -76,8 +79,12 @@ async fn has_replica(node: &mut Node, task: Task<'_>) -> Result<bool, MysqlFailu
 
 /// What is wrong with how a server replicates.
 fn replication(node: &Node, name: &str) -> Option<Defect> {
-    let (state, role) = (&node.state, node.role());
-    let source = state.source.as_ref().filter(|_| role != ServerRole::Writer)?;
+    let state = &node.state;
+    let role = node.role();
+    let source = state.source.as_ref()?;
+    if role == ServerRole::Writer {
+        return None;
+    }
     let (concern, what) = if state.sources > 1 {
         (
             Concern::Cluster,
@@ -150,7 +157,9 @@ async fn readiness(
         defects.push(Defect::new(Concern::Note, what));
     }
     defects.extend(super::role::obstacle(node, task).await?);
-    if let Some(source) = node.state.source.clone().filter(|_| node.role() == ServerRole::Replica) {
+    if let Some(source) = node.state.source.clone()
+        && node.role() == ServerRole::Replica
+    {
         defects.extend(Defect::of_delay(name, Duration::from_secs(source.delay), "SQL_Delay"));
         let (setting, _) = settings.receiver_timeout();
         let slow = node.stream(task).await?.and_then(|(stream, _)| stream.slow_timeout(name));
@@ -160,8 +169,8 @@ async fn readiness(
             }),
         );
     }
-    if let Some((user, password)) =
-        task.op.application.proof.as_ref().filter(|_| node.role() == ServerRole::Writer)
+    if let Some((user, password)) = task.op.application.proof.as_ref()
+        && node.role() == ServerRole::Writer
     {
         let mut contact = Contact::new(task.deadline.left().min(task.or_distant(LOGIN_TIME_MAX)));
         if let Err(error) = log_in(&mut contact, task, &node.spec, (user, password.as_ref())).await {

@@ -104,17 +104,17 @@ impl Server for Node {
             ServerRole::Idle => WriteRole::Fenced,
             ServerRole::Replica => WriteRole::Standby,
         };
-        let (stream, pulse) = self.stream(task).await?.filter(|_| role == WriteRole::Standby).unzip();
+        let measured = self.stream(task).await?;
+        let (stream, pulse) = if role == WriteRole::Standby { measured.unzip() } else { (None, None) };
         let state = ReportedState {
             names: vec![self.state.id.clone()],
             record,
             stream,
-            stalled: self
-                .state
-                .source
-                .as_ref()
-                .filter(|_| role == WriteRole::Standby)
-                .and_then(Source::trouble),
+            stalled: if role == WriteRole::Standby {
+                self.state.source.as_ref().and_then(Source::trouble)
+            } else {
+                None
+            },
             late_commits: self.fenced_at.as_ref().map_or(0, |fenced| fenced.lacks(&self.state.executed)),
             busy: task.call.act == Act::Observe && self.is_locked_by_another(task).await?,
             ..ReportedState::new(role, self.log())
@@ -174,7 +174,7 @@ impl Server for Node {
     async fn admit(&mut self, task: Task<'_>, entry: &Entry<'_>) -> CallResult<Vec<String>> {
         match self.role() {
             ServerRole::Writer => {
-                record::write(self, task, pointsman_promotion::RejoinStage::Writer, entry).await?
+                record::write(self, task, pointsman_promotion::RejoinStage::Writer, entry).await?;
             }
             _ => changes::accept_writes(self, task, entry)
                 .await
@@ -202,7 +202,8 @@ impl Server for Node {
     ) -> Option<String> {
         let own = &self.state;
         if matches!(&state.log, Log::Gtids { executed, .. } if own.executed.lacks_own(&own.id, executed)) {
-            let (name, writer) = (task.op.name_of(&self.spec), task.op.name_of(writer));
+            let name = task.op.name_of(&self.spec);
+            let writer = task.op.name_of(writer);
             return Some(format!(
                 "{name} has lost transactions of its own that {writer} has, and replication would skip them: rebuild \
                  {name} as a copy of {writer}, which a stage with `role: standby` does"

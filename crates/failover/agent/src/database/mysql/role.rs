@@ -22,7 +22,8 @@ async fn set(node: &mut Node, task: Task<'_>, statement: &str) -> Result<(), Mys
 /// Enables semi-synchronous replication on the writer. Without a replica that would stop its commits, so it is then left
 /// to the call that makes one follow.
 pub(super) async fn assume(node: &mut Node, task: Task<'_>, expects_replica: bool) -> Option<String> {
-    let (wanted, name) = (task.op.context.semi_sync.as_ref()?, task.op.name_of(&node.spec));
+    let wanted = task.op.context.semi_sync.as_ref()?;
+    let name = task.op.name_of(&node.spec);
     let is_repointed = expects_replica && task.op.mysql.as_ref().is_some_and(|it| it.replication.is_some());
     let until =
         task.deadline.within(CONNECTS_WITHIN.max(task.op.context.timeout).min(task.deadline.left() / 2));
@@ -45,9 +46,11 @@ pub(super) async fn assume(node: &mut Node, task: Task<'_>, expects_replica: boo
 pub(super) async fn give_up(node: &mut Node, task: Task<'_>) {
     let Ok(own) = node.semi_sync(task).await else { return };
     let was_writer = own.is_enabled() || node.role() != ServerRole::Replica;
-    for statement in own.as_replica().iter().filter(|_| was_writer && task.op.context.semi_sync.is_some()) {
-        if let Err(error) = set(node, task, statement).await {
-            pointsman_log::warn!(region = node.region(), %error, "semi-synchronous replication cannot be changed");
+    if was_writer && task.op.context.semi_sync.is_some() {
+        for statement in own.as_replica().iter() {
+            if let Err(error) = set(node, task, statement).await {
+                pointsman_log::warn!(region = node.region(), %error, "semi-synchronous replication cannot be changed");
+            }
         }
     }
 }

@@ -104,7 +104,8 @@ pub(super) async fn starts_read_only(node: &mut Node, task: Task<'_>) -> Result<
         }
     };
     let mut cells = node.sql(task, question).await?.into_iter().flatten().flatten();
-    let (origin, value) = (cells.next().unwrap_or_default(), cells.next().unwrap_or_default());
+    let origin = cells.next().unwrap_or_default();
+    let value = cells.next().unwrap_or_default();
     Ok(comes_back(&origin, &value))
 }
 

@@ -48,7 +48,7 @@ pub(super) async fn sessions(node: &mut Node, task: Task<'_>) -> Result<Sessions
             Some("1") => sessions.privileged.push((id.clone(), user.clone())),
             None if user == "root" => sessions.privileged.push((id.clone(), user.clone())),
             None if Some(user) != proof && !sessions.unknown.contains(user) => {
-                sessions.unknown.push(user.clone())
+                sessions.unknown.push(user.clone());
             }
             _ => {}
         }
@@ -115,15 +115,16 @@ async fn events(
     };
     let afterwards =
         "Replicated events are disabled on a new writer until you run ALTER EVENT … ENABLE there";
-    Ok(Some(match pass_fence {
-        true => Defect::new(
+    Ok(Some(if pass_fence {
+        Defect::new(
             Concern::Handover,
             format!(
                 "{name}: the event scheduler would continue to run {which} after the fence, and a planned move would \
                  lose their commits. {afterwards}. Stop the scheduler before a planned move"
             ),
         )
-        .fix(["SET GLOBAL event_scheduler = OFF;".to_owned()]),
-        false => Defect::new(Concern::Note, format!("{name}: a move leaves {which} behind. {afterwards}")),
+        .fix(["SET GLOBAL event_scheduler = OFF;".to_owned()])
+    } else {
+        Defect::new(Concern::Note, format!("{name}: a move leaves {which} behind. {afterwards}"))
     }))
 }

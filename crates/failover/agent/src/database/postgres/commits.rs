@@ -84,7 +84,8 @@ pub(super) async fn beyond(node: &Node, task: Task<'_>, cut: &TookOver) -> Resul
     // A standby may have received commits that it has not replayed.
     let is_replayed = node.facts.replayed >= node.facts.received || node.facts.starved;
     // A server on a later timeline has left the common log at its own fork.
-    let fork = node.facts.forked_at.filter(|_| cut.timeline.is_some_and(|at| at < node.facts.timeline));
+    let fork =
+        if cut.timeline.is_some_and(|at| at < node.facts.timeline) { node.facts.forked_at } else { None };
     let common = fork.map_or(cut.position, |fork| cut.position.min(fork.into()));
     // A late cut on a later timeline has a position in the new writer's own log, which says nothing about this one.
     let is_comparable = !cut.late || cut.timeline.is_none_or(|at| at <= node.facts.timeline);

@@ -34,8 +34,9 @@ pub(super) async fn synchronous(node: &Node, task: Task<'_>) -> Result<Option<Sy
     const GRANTED: &str = "SELECT has_parameter_privilege('synchronous_standby_names', 'ALTER SYSTEM')";
     let Some(setting) = written::awaited_standbys(node, task).await? else { return Ok(None) };
     let source = node.session.row(SOURCE, &[], task.statement()).await?;
-    let (is_possible, is_superuser, has_grants): (bool, bool, bool) =
-        (source.get(0), source.get(1), source.get(2));
+    let is_possible: bool = source.get(0);
+    let is_superuser: bool = source.get(1);
+    let has_grants: bool = source.get(2);
     let can_change = is_possible
         && (is_superuser || (has_grants && node.session.row(GRANTED, &[], task.statement()).await?.get(0)));
     let connected = standbys(node, task, "streaming").await?;

@@ -210,7 +210,7 @@ pub(super) async fn remarks(
     match row.get::<_, i64>(2) {
         0 => {}
         n if fencing.was_writer => {
-            remarks.push(format!("{n} prepared transactions are open, and end at the new writer"))
+            remarks.push(format!("{n} prepared transactions are open, and end at the new writer"));
         }
         n => remarks
             .push(format!("{n} prepared transactions are open; those that the writer lacks count as lost")),

@@ -85,7 +85,8 @@ async fn is_pooled(node: &mut Node, task: Task<'_>) -> Result<bool, SqlFailure> 
     }
     if node.pooled.is_none() {
         let other = node.another_session(task, &node.spec.target.database).await?;
-        let (before, others) = (process(&node.session, task).await?, process(&other, task).await?);
+        let before = process(&node.session, task).await?;
+        let others = process(&other, task).await?;
         node.pooled = Some(before == others || before != process(&node.session, task).await?);
     }
     Ok(node.pooled == Some(true))
@@ -107,7 +108,8 @@ async fn unfit_roles(node: &Node, task: Task<'_>, roles: &[String]) -> Result<Ve
         "is a superuser, whose login only a superuser can take: give applications an ordinary role",
         "has REPLICATION, so only a superuser can take its login: give applications an ordinary role",
     ];
-    let (region, application) = (node.region(), &task.op.application);
+    let region = node.region();
+    let application = &task.op.application;
     let mut unfit = Vec::new();
     for row in node.session.query(UNFIT, &[&roles, &ADMIN_OPTION_SINCE], task.statement()).await? {
         let reason = (0..REASONS.len()).find(|at| row.get(at + 1)).map(|at| REASONS[at]);

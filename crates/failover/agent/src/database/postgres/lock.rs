@@ -38,7 +38,8 @@ impl Node {
                         self.session.query(end, &[&holder.pid], task.statement()).await.map_err(failed)?;
                     }
                     _ => {
-                        let (region, pid) = (self.region(), holder.pid);
+                        let region = self.region();
+                        let pid = holder.pid;
                         let why = format!("{region}: session {pid} holds the lock of `{}`", task.op.cluster);
                         return Err(not_applied(why, RetryAdvice::Backoff));
                     }

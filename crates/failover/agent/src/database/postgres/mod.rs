@@ -178,7 +178,7 @@ impl Server for Node {
             .record
             .as_ref()
             .is_some_and(|record| !record.is_fence() && record.timeline == self.facts.timeline);
-        let fork = self.facts.forked_at.filter(|_| !is_recorded);
+        let fork = if is_recorded { None } else { self.facts.forked_at };
         let timeline = cut.timeline.map(|timeline| timeline.saturating_sub(fork.is_some().into()));
         Ok(TookOver { position: fork.map_or(cut.position, u64::from), timeline, late: true, ..cut })
     }
@@ -199,9 +199,10 @@ impl Server for Node {
         }
         operators::await_restart(self, task).await?;
         let proof = takeover::prove(self, task, entry).await?;
-        Ok(match operators::needs_restart(self, task).await {
-            true => format!("{proof}; its operator has yet to restart it, which will end all sessions"),
-            false => proof,
+        Ok(if operators::needs_restart(self, task).await {
+            format!("{proof}; its operator has yet to restart it, which will end all sessions")
+        } else {
+            proof
         })
     }
 
@@ -219,8 +220,10 @@ impl Server for Node {
         task: Task<'_>,
         (writer, state): (&DatabaseNode, &ReportedState),
     ) -> Option<String> {
-        let (name, address) = (task.op.name_of(&self.spec), &writer.target.address);
-        let (own, newest) = (self.facts.timeline, state.timeline());
+        let name = task.op.name_of(&self.spec);
+        let address = &writer.target.address;
+        let own = self.facts.timeline;
+        let newest = state.timeline();
         let record = state.record.as_ref().filter(|record| !record.is_fence());
         if self.facts.in_recovery {
             let from = self.facts.receiver.as_ref().and_then(|(stream, _)| stream.from.as_ref());

@@ -123,10 +123,8 @@ impl Node {
         let longest = format!("{}ms", (task.call.timeout + Duration::from_secs(10)).as_millis());
         session.query(SETTINGS, &[&longest], contact.deadline()).await?;
         let mut facts = read_facts(&session, spec, contact.deadline()).await?;
-        let received_timeline = match facts.in_recovery {
-            true => received_timeline(&session, contact.deadline()).await?,
-            false => 0,
-        };
+        let received_timeline =
+            if facts.in_recovery { received_timeline(&session, contact.deadline()).await? } else { 0 };
         facts.timeline = facts.timeline.max(received_timeline);
         Ok(Self {
             spec: spec.clone(),

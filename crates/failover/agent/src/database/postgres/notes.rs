@@ -27,7 +27,8 @@ pub(super) async fn left_behind(node: &Node, task: Task<'_>) -> Result<Vec<Defec
     let name = task.op.name_of(&node.spec);
     let mut notes = Vec::new();
     let mut note = |what: String| notes.push(Defect::new(Concern::Note, what));
-    let (logical, physical): (Vec<String>, Vec<String>) = (row.get("logical"), row.get("physical"));
+    let logical: Vec<String> = row.get("logical");
+    let physical: Vec<String> = row.get("physical");
     if !logical.is_empty() {
         note(format!(
             "logical replication slots stay behind on {name}: {}. Their consumers miss the changes between their last \

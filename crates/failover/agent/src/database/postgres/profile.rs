@@ -26,7 +26,7 @@ pub(super) async fn read(node: &Node, task: Task<'_>) -> Result<ServerProfile, S
         limits,
         role,
         is_last_choice: row.get(2),
-        synchronous: if !task.op.is_managed() { durability::synchronous(node, task).await? } else { None },
+        synchronous: if task.op.is_managed() { None } else { durability::synchronous(node, task).await? },
         reconnects_as: conninfo.map(|conninfo| standby_name(conninfo, row.get(1))),
         ..ServerProfile::default()
     })
@@ -42,7 +42,8 @@ async fn role(node: &Node, task: Task<'_>) -> Result<RoleParts, SqlFailure> {
     const SETTINGS: &str = "
         SELECT current_setting('primary_slot_name'), coalesce(current_setting('synchronized_standby_slots', true), ''),
                current_setting('archive_mode') <> 'off', current_setting('wal_level') = 'logical'";
-    let (session, until) = (&node.session, task.statement());
+    let session = &node.session;
+    let until = task.statement();
     let (slots, settings) =
         tokio::try_join!(session.query(SLOTS, &[], until), session.row(SETTINGS, &[], until))?;
     let slots = slots.iter().map(|row| Slot {

@@ -107,7 +107,8 @@ pub(super) async fn foreign_owner(node: &Node, task: Task<'_>) -> Result<Option<
          WHERE pg_get_userbyid(owner) <> current_user
            AND NOT (SELECT rolsuper FROM pg_roles WHERE oid = owner)";
     let owner: Option<String> = node.session.row(OWNERS, &[], task.statement()).await?.get(0);
-    let (region, user) = (node.region(), &node.spec.target.user);
+    let region = node.region();
+    let user = &node.spec.target.user;
     Ok(owner
         .map(|owner| format!("{region}: schema `pointsman` belongs to {owner}; it must belong to {user}")))
 }
@@ -143,7 +144,8 @@ pub(super) async fn write(
         RETURNING 1";
     let Task { call, op, .. } = task;
     let params: (i64, i64) = (call.token.epoch.cast_signed(), call.token.index.cast_signed());
-    let (key, now) = (call.idempotency_key(), Clock.now().wall.to_string());
+    let key = call.idempotency_key();
+    let now = Clock.now().wall.to_string();
     let failed = |error| stopped(&format!("{}: cannot write the fence record", node.region()), &error);
     let known = read(&node.session, &op.cluster, task.statement()).await.map_err(failed)?;
     let promoted =
@@ -170,14 +172,15 @@ pub(super) async fn write(
         )
         .await
         .map_err(failed)?;
-    match rows.is_empty() {
-        true => Err(Outcome::Stale {
+    if rows.is_empty() {
+        Err(Outcome::Stale {
             reason: format!(
                 "{} has seen a newer token: another attempt owns `pointsman.fence` there",
                 node.region()
             ),
-        }),
-        false => Ok(()),
+        })
+    } else {
+        Ok(())
     }
 }
 

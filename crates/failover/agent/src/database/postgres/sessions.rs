@@ -23,7 +23,8 @@ pub(super) async fn end(node: &Node, task: Task<'_>, roles: &[String]) -> CallRe
     const END: &str = "
         SELECT pid, usename::text, pg_terminate_backend(pid)
           FROM pg_stat_activity WHERE usename = ANY ($1::text[]) AND pid <> pg_backend_pid()";
-    let (region, until) = (node.region(), task.deadline.within(SESSIONS_END_MAX));
+    let region = node.region();
+    let until = task.deadline.within(SESSIONS_END_MAX);
     let failed =
         |error: SqlFailure| stopped(&format!("{region}: cannot end the applications' sessions"), &error);
     let hurry = task.deadline.within(LOGIN_GRACE);
@@ -38,10 +39,8 @@ pub(super) async fn end(node: &Node, task: Task<'_>, roles: &[String]) -> CallRe
             (None, Some(login)) => format!("a login under way, process {}", login.pid),
         };
         found_none = rows.is_empty() && under_way.is_empty();
-        let has_time = match found_none {
-            true => until.sleep(SECOND_CHECK_AFTER).await.is_ok(),
-            false => pause(until).await,
-        };
+        let has_time =
+            if found_none { until.sleep(SECOND_CHECK_AFTER).await.is_ok() } else { pause(until).await };
         if !has_time {
             let why =
                 format!("{region}: the applications' sessions do not end in time ({left} is still there)");

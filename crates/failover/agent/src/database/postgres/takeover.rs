@@ -35,7 +35,8 @@ const STARVED_CHECKS: u32 = 4;
 /// for it, and has replayed everything that is complete.
 pub(super) async fn replay(target: &mut Node, task: Task<'_>, to: PgLsn, until: Deadline) -> CallResult<()> {
     let region = target.region().to_owned();
-    let (mut last, mut starved_checks) = (None, 0);
+    let mut last = None;
+    let mut starved_checks = 0;
     loop {
         let facts = target.refresh(task.statement()).await;
         let facts =
@@ -55,7 +56,8 @@ pub(super) async fn replay(target: &mut Node, task: Task<'_>, to: PgLsn, until: 
             return Err(not_applied(format!("replay is paused on {region}"), RetryAdvice::Backoff));
         }
         if !pause(until).await {
-            let (behind, received) = (u64::from(to).saturating_sub(facts.replayed.into()), facts.received);
+            let behind = u64::from(to).saturating_sub(facts.replayed.into());
+            let received = facts.received;
             let cause = match (received >= to, &facts.receiver) {
                 (false, None) => "it has no connection to the writer".to_owned(),
                 (false, Some(_)) => format!("it has received the log only up to {received}"),

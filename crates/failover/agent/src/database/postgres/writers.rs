@@ -38,13 +38,12 @@ pub(super) async fn outside_fence(
     let name = task.op.name_of(&node.spec);
     let mut defects = Vec::new();
     for (role, clients) in writing(node, task, fenced).await? {
-        let (why, fix) = match clients.iter().any(|client| client.privileged) {
-            true if task.op.cloud.is_some() => (
-                "is a superuser or has REPLICATION",
-                "stop that client, or name the role in `provider_roles`",
-            ),
-            true => ("is a superuser or has REPLICATION", "stop that client, or give it an ordinary role"),
-            false => ("is not in `application.roles` and may write", "add it there, or stop that client"),
+        let (why, fix) = if !clients.iter().any(|client| client.privileged) {
+            ("is not in `application.roles` and may write", "add it there, or stop that client")
+        } else if task.op.cloud.is_some() {
+            ("is a superuser or has REPLICATION", "stop that client, or name the role in `provider_roles`")
+        } else {
+            ("is a superuser or has REPLICATION", "stop that client, or give it an ordinary role")
         };
         let pids: Vec<String> = clients.iter().map(|client| client.pid.to_string()).collect();
         let what = format!(
@@ -55,7 +54,8 @@ pub(super) async fn outside_fence(
         defects.push(Defect::new(Concern::Handover, what));
     }
     for row in node.session.query(SUBSCRIPTIONS, &[], task.statement()).await? {
-        let (subscription, database): (&str, &str) = (row.get(0), row.get(1));
+        let subscription: &str = row.get(0);
+        let database: &str = row.get(1);
         let what = format!(
             "{name}: subscription `{subscription}` would continue to consume its publisher's changes after the fence, \
              and the new writer would never get them. Before a planned move, run ALTER SUBSCRIPTION {} DISABLE in \

@@ -59,7 +59,8 @@ where
 }
 
 async fn read(net: &Net, object: &KubernetesObject, until: Deadline) -> Result<Value, String> {
-    let (access, path) = (&access(object), &path(object));
+    let access = &access(object);
+    let path = &path(object);
     let found = with_second_try(|| async move {
         kubernetes::read(net, access, path, &mut Contact::new(until.left())).await
     });
@@ -74,7 +75,9 @@ pub(super) async fn observe(
     let mut declared =
         object::declaration(&read(net, object, until).await?).map_err(|why| about(object, &why))?;
     // Even an empty change needs the permission, and passes the operator's webhooks.
-    let (access, path, empty) = (access(object), path(object), json!({}));
+    let access = access(object);
+    let path = path(object);
+    let empty = json!({});
     let tried = with_second_try(|| kubernetes::merge(net, &access, &path, &empty, true, until)).await;
     declared.unchangeable = tried.err().map(|error| about(object, &error));
     Ok(declared)
@@ -122,7 +125,8 @@ async fn send_patch(
     patch: &Value,
     until: Deadline,
 ) -> Result<(), ApiError> {
-    let (access, path) = (access(object), path(object));
+    let access = access(object);
+    let path = path(object);
     let send = || Box::pin(kubernetes::merge(net, &access, &path, patch, false, until));
     match send().await {
         // A rejection of the second request says nothing about the first one, so the first error is returned.

@@ -36,9 +36,10 @@ pub(super) async fn fence(
         node.change(task, &doing, &[REWRITE]).await?;
     }
     // A second writer is fenced even if a Sentinel does not answer.
-    let stopped_sentinels = match fencing.was_writer && wrote {
-        true => sentinels::hand_over(node, task).await.map(|()| None)?,
-        false => Some(sentinels::stop(task, &node.spec.region).await),
+    let stopped_sentinels = if fencing.was_writer && wrote {
+        sentinels::hand_over(node, task).await.map(|()| None)?
+    } else {
+        Some(sentinels::stop(task, &node.spec.region).await)
     };
     if fencing.record && wrote {
         let notes = Notes { was_writer: Some(fencing.was_writer), ..Notes::default() };

@@ -23,7 +23,9 @@ pub(super) async fn follow(
     writer: &DatabaseNode,
     state: &ReportedState,
 ) -> Result<Option<String>, Failure> {
-    let (name, new, address) = (node.name(task), task.op.name_of(writer), &writer.target.address);
+    let name = node.name(task);
+    let new = task.op.name_of(writer);
+    let address = &writer.target.address;
     let Log::Offsets(history) = &state.log else { return Ok(None) };
     if node.refresh(task).await?.source.as_ref().is_some_and(|source| source.address == *address) {
         return Ok(None);
@@ -37,7 +39,8 @@ pub(super) async fn follow(
     }
     // Whatever a replica has with the writer's own replication ID came from the writer.
     let is_contained = own.offsets.current.id == history.current.id || history.lacks(&own.offsets) == Some(0);
-    let (host, port) = (address.host.as_str(), address.port.to_string());
+    let host = address.host.as_str();
+    let port = address.port.to_string();
     if !is_contained {
         // A replica would discard its data as soon as its old source returns.
         node.run(task, &[DETACH[0], DETACH[1], REWRITE]).await?;
@@ -89,12 +92,11 @@ async fn save(node: &mut Node, task: Task<'_>) -> Result<String, Failure> {
         Ok(saving) => saving,
         Err(why) => return Ok(format!("Its data could not be saved ({why}): {by_hand}")),
     };
-    let next = match saving.is_kept {
-        true => "",
-        false => {
-            ", which a resynchronisation overwrites: copy that file to a safe place (with \
+    let next = if saving.is_kept {
+        ""
+    } else {
+        ", which a resynchronisation overwrites: copy that file to a safe place (with \
              `enable-protected-configs yes`, Pointsman saves under a name of its own)"
-        }
     };
     Ok(match saving.finish(node, task, task.deadline.within(WAIT_MAX)).await? {
         Some(true) => format!("Its data is saved in {}{next}", saving.path),

@@ -25,15 +25,18 @@ pub(super) struct Holder {
 }
 
 pub(super) async fn take(node: &mut Node, task: Task<'_>) -> CallResult<()> {
-    let (name, token) = (node.name(task), task.call.token);
+    let name = node.name(task);
+    let token = task.call.token;
     let failed = |failure: Failure| stopped(&format!("cannot lock {name}"), &failure);
-    let (claim, id) = (format!("{PREFIX}{token}"), ["CLIENT", "ID"]);
+    let claim = format!("{PREFIX}{token}");
+    let id = ["CLIENT", "ID"];
     let Reply::Number(connection) =
         node.run(task, &[&["CLIENT", "SETNAME", &claim], &id]).await.map_err(failed)?
     else {
         return Err(failed(node.unexpected(&id)));
     };
-    let (own, holders) = (Holder { token, connection }, holders(node, task).await.map_err(failed)?);
+    let own = Holder { token, connection };
+    let holders = holders(node, task).await.map_err(failed)?;
     if holders.iter().any(|holder| *holder > own) {
         let why = format!("{name}: a later attempt is running on `{}`", task.op.cluster);
         return Err(not_applied(why, RetryAdvice::Backoff));

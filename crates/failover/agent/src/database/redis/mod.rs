@@ -102,8 +102,8 @@ impl Server for Node {
             ServerRole::Fenced => WriteRole::Fenced,
             ServerRole::Replica => WriteRole::Standby,
         };
-        let (stream, pulse) =
-            self.stream(task).await.map_err(no_answer)?.filter(|_| role == WriteRole::Standby).unzip();
+        let measured = self.stream(task).await.map_err(no_answer)?;
+        let (stream, pulse) = if role == WriteRole::Standby { measured.unzip() } else { (None, None) };
         let mut names = vec![self.state.run_id.clone(), self.spec.target.address.to_string()];
         names.extend(self.state.source.is_none().then(|| self.state.offsets.current.id.clone()));
         let busy = match task.call.act {
@@ -115,8 +115,11 @@ impl Server for Node {
                 Err(failure) => return Err(no_answer(failure)),
             },
         };
-        let stalled =
-            self.state.source.as_ref().filter(|_| role == WriteRole::Standby).and_then(Source::trouble);
+        let stalled = if role == WriteRole::Standby {
+            self.state.source.as_ref().and_then(Source::trouble)
+        } else {
+            None
+        };
         let backlog_from = self.state.backlog_from;
         Ok((
             ReportedState {
@@ -206,7 +209,8 @@ impl Server for Node {
         (writer, state): (&DatabaseNode, &ReportedState),
     ) -> Option<String> {
         follow::follow(self, task, writer, state).await.unwrap_or_else(|failure| {
-            let (name, writer) = (task.op.name_of(&self.spec), task.op.name_of(writer));
+            let name = task.op.name_of(&self.spec);
+            let writer = task.op.name_of(writer);
             Some(format!("{name} does not follow {writer} yet: {}", failure.description))
         })
     }

@@ -133,8 +133,9 @@ pub(super) async fn denied_commands(
     let replies = session.send(contact, &trials.iter().map(Vec::as_slice).collect::<Vec<_>>()).await?;
     let is_allowed = |reply: &Reply| matches!(reply, Reply::Text(word) if word == "OK");
     let denied = commands.iter().zip(&replies).filter(|(_, reply)| !is_allowed(reply));
-    Ok(match replies.iter().all(|reply| matches!(reply, Reply::Error(_))) {
-        true => vec!["acl|dryrun"],
-        false => denied.map(|((command, _), _)| *command).collect(),
+    Ok(if replies.iter().all(|reply| matches!(reply, Reply::Error(_))) {
+        vec!["acl|dryrun"]
+    } else {
+        denied.map(|((command, _), _)| *command).collect()
     })
 }

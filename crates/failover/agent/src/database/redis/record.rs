@@ -61,7 +61,8 @@ pub(super) async fn next(
     stage: RejoinStage,
     entry: &Entry<'_>,
 ) -> CallResult<String> {
-    let (last, key) = (not_stale(node, task).await?, task.call.idempotency_key());
+    let last = not_stale(node, task).await?;
+    let key = task.call.idempotency_key();
     let known = last.as_ref().filter(|known| known.is_of(&key));
     let since = match known {
         Some(known) if known.is_fence() && stage != RejoinStage::Writer => known.since,

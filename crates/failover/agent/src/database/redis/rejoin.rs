@@ -57,8 +57,8 @@ pub(crate) async fn ready(agents: &Agents, op: &RejoinOp, deadline: Deadline) ->
 }
 
 async fn obstacle(task: Task<'_>, spec: &DatabaseNode) -> Result<Option<String>, Failure> {
-    let (mut node, name) =
-        (Node::connect(task, spec, task.deadline.left() / 2).await?, task.op.name_of(spec));
+    let mut node = Node::connect(task, spec, task.deadline.left() / 2).await?;
+    let name = task.op.name_of(spec);
     if let Some(defect) = inspect::permissions(&mut node, task, &name).await? {
         return Ok(Some(defect.what));
     }
@@ -106,7 +106,9 @@ impl Attempt<'_> {
     /// Takes a server's lock. A promotion of the server ends the session with that lock, so that no command of this
     /// attempt can follow it.
     async fn lock(&mut self, id: ServerId) -> CallResult<()> {
-        let (task, name, node) = (self.task, self.terms.name(id), self.survey.session(id)?);
+        let task = self.task;
+        let name = self.terms.name(id);
+        let node = self.survey.session(id)?;
         lock::take(node, task).await?;
         let released = sentinels::release(node, task, &task.op.nodes[self.writer]).await;
         if let Some(why) = released.map_err(|failure| stopped(&name, &failure))? {
@@ -116,7 +118,9 @@ impl Attempt<'_> {
     }
 
     async fn change(&mut self, id: ServerId, change: Change) -> CallResult<()> {
-        let (task, name, writer) = (self.task, self.terms.name(id), self.terms.name(self.writer));
+        let task = self.task;
+        let name = self.terms.name(id);
+        let writer = self.terms.name(self.writer);
         let holders = lock::holders(self.survey.session(self.writer)?, task).await;
         if !holders.map_err(|failure| stopped(&writer, &failure))?.is_empty() {
             return Err(not_applied(format!("another stage is acting on {writer}"), RetryAdvice::Backoff));
@@ -124,11 +128,11 @@ impl Attempt<'_> {
         let node = self.survey.session(id)?;
         match change {
             Change::Detach => {
-                node.change(task, "cannot end its replication", &[DETACH[0], DETACH[1], REWRITE]).await?
+                node.change(task, "cannot end its replication", &[DETACH[0], DETACH[1], REWRITE]).await?;
             }
             Change::Save | Change::SetAside => {
-                let (log, content) =
-                    (node.log(), if change == Change::Save { Content::Unique } else { Content::Spare });
+                let log = node.log();
+                let content = if change == Change::Save { Content::Unique } else { Content::Spare };
                 self.files.extend(save(node, task, content).await?.map(|path| (id, path)));
                 self.saved.push((id, log));
             }
@@ -154,7 +158,9 @@ impl Procedure for Attempt<'_> {
 
     async fn decide(&mut self, course: &Course<Step>, _: Mono) -> CallResult<Turn<Step>> {
         let nodes = &self.task.op.nodes;
-        let (mut sources, mut locked, mut copying) = (vec![None; nodes.len()], Vec::new(), Vec::new());
+        let mut sources = vec![None; nodes.len()];
+        let mut locked = Vec::new();
+        let mut copying = Vec::new();
         for (id, known) in sources.iter_mut().enumerate() {
             let Ok(node) = self.survey.session(id) else { continue };
             locked.extend(node.locked.then_some(id));
@@ -163,7 +169,8 @@ impl Procedure for Attempt<'_> {
             copying.extend(source.copying.then_some(id));
         }
         let known = Known { sources: &sources, saved: &self.saved, locked: &locked, copying: &copying };
-        let (snapshot, request) = (self.survey.snapshot(), self.terms.request());
+        let snapshot = self.survey.snapshot();
+        let request = self.terms.request();
         let turn =
             resync::assess(snapshot, &request, (known, self.terms.policy), (course.done(), &mut self.goal));
         let (writer, turn) = turn.map_err(ended_by)?;
@@ -184,8 +191,11 @@ impl Procedure for Attempt<'_> {
             Step::Change(id, change) => Some((*id, *change)),
             Step::Lock(_) => None,
         });
-        let (done, writer): (BTreeMap<ServerId, Change>, _) = (changes.collect(), self.writer);
-        let (writer, mut sentences, mut outputs) = (self.terms.name(writer), Vec::new(), BTreeMap::new());
+        let done: BTreeMap<ServerId, Change> = changes.collect();
+        let writer = self.writer;
+        let writer = self.terms.name(writer);
+        let mut sentences = Vec::new();
+        let mut outputs = BTreeMap::new();
         let is_resumed = self.terms.call.attempt > 1;
         for id in resync::targets(self.survey.snapshot(), &self.terms.request()) {
             let name = self.terms.name(id);
@@ -237,7 +247,8 @@ impl Procedure for Attempt<'_> {
 /// Saves all of a server's data in a file that is kept, and returns its path. `None`: the data is spare, and the
 /// server's settings forbid such a file.
 async fn save(node: &mut Node, task: Task<'_>, content: Content) -> CallResult<Option<String>> {
-    let (name, until) = (node.name(task), patience(task.deadline));
+    let name = node.name(task);
+    let until = patience(task.deadline);
     let failed = |failure: Failure| stopped(&format!("{name} cannot save its data"), &failure);
     let refuse = |why: String| not_applied(format!("{why}. Its data was not changed"), RetryAdvice::Backoff);
     if content == Content::Spare && !may_keep(node, task).await.map_err(failed)? {

@@ -40,8 +40,8 @@ pub(super) struct Saving {
 
 impl Files {
     pub async fn of(node: &mut Node, task: Task<'_>) -> Result<Self, Failure> {
-        let (directory, configured) =
-            (node.setting(task, "dir").await?, node.setting(task, "dbfilename").await?);
+        let directory = node.setting(task, "dir").await?;
+        let configured = node.setting(task, "dbfilename").await?;
         // An interrupted attempt may have left the name of a kept file in place.
         let usual = configured.split_once(KEPT).map_or(configured.as_str(), |(usual, _)| usual).to_owned();
         Ok(Self { directory, usual })

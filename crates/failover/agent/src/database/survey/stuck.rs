@@ -26,8 +26,12 @@ impl<S: Server> Survey<'_, S> {
 
     /// After a fence has failed: whether the server's disk is the newly found cause.
     pub async fn find_failing_disk(&mut self, id: ServerId) -> bool {
-        let (task, slot) = (self.task, &mut self.slots[id]);
-        let Some(session) = slot.session.as_mut().filter(|_| may_leave(task, id)) else { return false };
+        let task = self.task;
+        let slot = &mut self.slots[id];
+        let Some(session) = slot.session.as_mut() else { return false };
+        if !may_leave(task, id) {
+            return false;
+        }
         (has_failed_heartbeat(task)
             || session.disk_fails(Task { deadline: task.deadline.within(CONFIRMATION), ..task }).await)
             && slot.stuck.replace((Stuck::DiskFails, 0)).is_none()

@@ -215,8 +215,8 @@ impl DatabaseOp {
 
     /// Whether a recorded rewind separates the servers at these positions.
     pub fn have_diverged(&self, one: usize, other: usize) -> bool {
-        let (branches, address) =
-            (&self.context.branches, |at: usize| self.nodes[at].target.address.to_string());
+        let branches = &self.context.branches;
+        let address = |at: usize| self.nodes[at].target.address.to_string();
         !branches.is_empty() && branches.differ(&address(one), &address(other))
     }
 

@@ -47,8 +47,8 @@ pub(super) fn bind(reader: &mut Reader<'_>, spec: &Database, cluster: ClusterId)
 }
 
 fn bind_for_region(reader: &mut Reader<'_>, spec: &Database, cluster: ClusterId) -> Option<Spec> {
-    if let Some(policy) =
-        spec.lost_commits.as_ref().filter(|_| reader.config.clusters[cluster].kind.has_provider())
+    if let Some(policy) = spec.lost_commits.as_ref()
+        && reader.config.clusters[cluster].kind.has_provider()
     {
         reader
             .diagnostics
@@ -128,9 +128,10 @@ impl Operation for RejoinOp {
 
     fn describe(&self) -> String {
         let DatabaseOp { cluster, region, .. } = &self.database;
-        match !region.is_empty() {
-            true => format!("makes the servers of `{cluster}` in {region} follow the writer"),
-            false => format!("makes the agent's server of `{cluster}` follow the writer"),
+        if region.is_empty() {
+            format!("makes the agent's server of `{cluster}` follow the writer")
+        } else {
+            format!("makes the servers of `{cluster}` in {region} follow the writer")
         }
     }
 

@@ -102,7 +102,11 @@ fn a_crash_that_loses_no_flushed_record_is_no_rewind() {
 fn gtids_can_be_compared_until_the_writer_reuses_them() {
     let round = |received, fenced| {
         [
-            DatabaseFacts { fenced, resumed_at: Some(received).filter(|_| fenced), ..writer(received) },
+            DatabaseFacts {
+                fenced,
+                resumed_at: if fenced { Some(received) } else { None },
+                ..writer(received)
+            },
             standby(20),
             standby(10),
         ]

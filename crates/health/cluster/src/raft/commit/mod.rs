@@ -23,9 +23,10 @@ pub(super) fn margin(
     majority: usize,
 ) -> i64 {
     let votes = voting.len() as i64 - majority as i64;
-    match answered.iter().all(|(_, facts)| facts.has_data()) {
-        true => votes,
-        false => votes.min(spare_copies(answered, voting, voters, majority).max(0)),
+    if answered.iter().all(|(_, facts)| facts.has_data()) {
+        votes
+    } else {
+        votes.min(spare_copies(answered, voting, voters, majority).max(0))
     }
 }
 

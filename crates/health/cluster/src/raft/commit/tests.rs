@@ -117,7 +117,8 @@ fn well(states: &str) -> Bench {
 #[test]
 fn every_combination_of_three_and_five() {
     let letters = ['P', 's', 'a', 'r', 'n', 'x', '-', '?'];
-    let (wanted, mut number) = (every(36, "commit"), 0);
+    let wanted = every(36, "commit");
+    let mut number = 0;
     for (n, terms) in [(3usize, false), (3, true), (4, false), (5, false)] {
         for code in 0..letters.len().pow(n as u32) {
             let states: String =

@@ -65,14 +65,15 @@ async fn write_and_read(
 
 /// Judges a status that is no success. A server error is a definite answer: the store could not do it.
 fn judge_error(api: &Api<'_>, answer: &Answer, what: &str) -> Result<CanaryFacts, Failure> {
-    match answer.status.is_server_error() {
-        true => Ok(CanaryFacts::Failed(format!(
+    if answer.status.is_server_error() {
+        Ok(CanaryFacts::Failed(format!(
             "{} refuses {what} with {}: {}",
             api.place(),
             answer.status.as_u16(),
             excerpt(answer)
-        ))),
-        false => Err(api.complaint(answer, &excerpt(answer))),
+        )))
+    } else {
+        Err(api.complaint(answer, &excerpt(answer)))
     }
 }
 

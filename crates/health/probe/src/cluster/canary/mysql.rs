@@ -33,7 +33,8 @@ async fn write_and_read(
     contact: &mut Contact,
 ) -> Result<CanaryFacts, Failure> {
     let mut session = open(contact, net, &canary.login, address).await.map_err(|failed| failed.failure)?;
-    let (table, site) = (&canary.row.table, quoted(&canary.row.site));
+    let table = &canary.row.table;
+    let site = quoted(&canary.row.site);
     let now = Clock.now().wall.as_millisecond();
     // These settings take whole seconds, and at least one.
     let server_timeout = (contact.deadline().left().as_secs() * 3 / 4).max(1);

@@ -46,7 +46,8 @@ async fn write_and_read(
         application_name: "pointsman canary",
     };
     let session = Session::open(contact, net, &login).await.map_err(|failed| failed.failure)?;
-    let (table, site) = (&canary.row.table, literal(&canary.row.site));
+    let table = &canary.row.table;
+    let site = literal(&canary.row.site);
     let now = Clock.now().wall.as_millisecond();
     // Shorter than our own deadline, so that the server gives up first and reports why.
     let server_timeout = contact.deadline().left().as_millis() * 3 / 4;

@@ -42,14 +42,18 @@ async fn write_and_read(
         .tls
         .as_ref()
         .map(|access| TrustFiles { ca: access.ca.clone(), identity: access.identity.clone() });
-    let (user, password) = (canary.login.user.as_deref(), canary.login.password.as_ref());
+    let user = canary.login.user.as_deref();
+    let password = canary.login.password.as_ref();
     let now = Clock.now().wall.as_millisecond();
-    let (value, replicas) = (now.to_string(), canary.replicas.to_string());
+    let value = now.to_string();
+    let replicas = canary.replicas.to_string();
     // After this time WAIT returns the replicas that it has counted so far; 0 would wait forever.
     let server_timeout = (contact.budget().as_millis() / 2).max(1).to_string();
-    let (set, wait, get) =
-        (["SET", &canary.key, &value], ["WAIT", &replicas, &server_timeout], ["GET", &canary.key]);
-    let (mut node, mut is_asking) = (address.clone(), false);
+    let set = ["SET", &canary.key, &value];
+    let wait = ["WAIT", &replicas, &server_timeout];
+    let get = ["GET", &canary.key];
+    let mut node = address.clone();
+    let mut is_asking = false;
     for hop in 0..=REDIRECTIONS_MAX {
         // `ASKING` applies to the next command only.
         let asking = is_asking.then_some(&["ASKING"][..]);

@@ -52,7 +52,8 @@ async fn write_and_read(
     let spanner = Spanner { net, canary, api: api(net, canary, url) };
     let session = &mut net.tokens().idle_place(&format!("spanner {} {}", spanner.api.base, canary.database));
     let now = Clock.now().wall.as_millisecond();
-    let (table, site) = (&canary.row.table, &canary.row.site);
+    let table = &canary.row.table;
+    let site = &canary.row.site;
     let commit = json!({
         "singleUseTransaction": { "readWrite": {} },
         "mutations": [{ "insertOrUpdate": {
@@ -106,7 +107,8 @@ impl Spanner<'_> {
         method: &str,
         body: &Value,
     ) -> Result<Answer, CallError> {
-        let (nothing, mut first) = (Secret::new(""), true);
+        let nothing = Secret::new("");
+        let mut first = true;
         loop {
             let session = match place.token(&nothing)? {
                 Some(session) => session,
@@ -142,7 +144,9 @@ impl Spanner<'_> {
         if !name.starts_with(&format!("{}/sessions/", self.canary.database)) || !name.chars().all(plain) {
             return Err(self.api.invalid_response(&answer).into());
         }
-        let (net, canary, base) = (self.net.without_cleanups(), self.canary.clone(), self.api.base.clone());
+        let net = self.net.without_cleanups();
+        let canary = self.canary.clone();
+        let base = self.api.base.clone();
         let session = name.clone();
         self.net.cleanups().keep(key, async move {
             let spanner = Spanner { net: &net, canary: &canary, api: api(&net, &canary, &base) };

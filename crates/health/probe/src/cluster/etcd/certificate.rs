@@ -54,9 +54,10 @@ pub(super) async fn linearizable(api: &Api<'_>, contact: &mut Contact) -> Linear
         Ok(Ok(_)) => LinearizableResult::Passed,
         Ok(Err(error)) => {
             let description = format!("{} says: {}", api.place(), error.message);
-            match error.is_no_quorum() {
-                true => LinearizableResult::NoQuorum(description),
-                false => LinearizableResult::Unmeasured(description),
+            if error.is_no_quorum() {
+                LinearizableResult::NoQuorum(description)
+            } else {
+                LinearizableResult::Unmeasured(description)
             }
         }
         Err(failure) => unanswered(failure, contact),
@@ -102,7 +103,7 @@ fn read_status(message: &[u8]) -> Option<Status> {
             (6, Value::Number(term)) => status.raft_term = term,
             (7, Value::Number(index)) => status.raft_applied_index = index,
             (8, Value::Octets(description)) => {
-                status.errors.push(String::from_utf8_lossy(description).into_owned())
+                status.errors.push(String::from_utf8_lossy(description).into_owned());
             }
             (10, Value::Number(truth)) => status.is_learner = truth != 0,
             _ => {}

@@ -57,7 +57,8 @@ mod tests {
     use super::*;
 
     fn with_api<T>(of: impl FnOnce(&Api<'_>) -> T) -> T {
-        let (net, options) = (Net::new(), EtcdOptions::default());
+        let net = Net::new();
+        let options = EtcdOptions::default();
         let base = "http://etcd.example:2379".parse().unwrap();
         of(&api(&net, &options, &base))
     }

@@ -169,7 +169,8 @@ async fn log_in(
         Some(error) if error.is_no_quorum() => Ok(LoggedIn::NoQuorum(answer)),
         Some(error) if error.kind() == EtcdErrorKind::Learner => Ok(LoggedIn::Learner(answer)),
         Some(error) if error.about_credentials() => {
-            let (place, name) = (api.place(), &user.name);
+            let place = api.place();
+            let name = &user.name;
             let description = format!("{place} does not let `{name}` log in: {}", error.message);
             Ok(LoggedIn::Denied(Failure::denied(description)))
         }

@@ -24,7 +24,8 @@ pub(crate) async fn commit(
     site: &str,
 ) -> Option<LinearizableResult> {
     let beat = Beat { site, hangs_after: cluster.time_to_truth };
-    let (login, contact) = (cluster.kind.heartbeat()?, &mut Contact::new(2 * cluster.schedule.timeout));
+    let login = cluster.kind.heartbeat()?;
+    let contact = &mut Contact::new(2 * cluster.schedule.timeout);
     Some(match &cluster.kind {
         ClusterKind::Postgres(options) => {
             postgres::commit(contact, net, options, writer.postgres()?, login, beat).await

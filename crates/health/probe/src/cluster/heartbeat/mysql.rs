@@ -30,9 +30,12 @@ pub(super) async fn commit(
         session.finish(contact, net);
         Ok(result)
     };
-    committed.await.unwrap_or_else(|error: MysqlFailure| match error.is_of_disk() {
-        true => LinearizableResult::NoQuorum(error.failure.description),
-        false => inconclusive(error),
+    committed.await.unwrap_or_else(|error: MysqlFailure| {
+        if error.is_of_disk() {
+            LinearizableResult::NoQuorum(error.failure.description)
+        } else {
+            inconclusive(error)
+        }
     })
 }
 
@@ -48,7 +51,8 @@ async fn write(
     }
     session.query(contact, SETTINGS).await?;
     // An unfinished heartbeat may hold the lock of its row.
-    let (site, slot) = (quoted(beat.site), earlier.len());
+    let site = quoted(beat.site);
+    let slot = earlier.len();
     let upsert = format!(
         "{mark} INSERT INTO pointsman.heartbeat (site, slot, written_at) VALUES ({site}, {slot}, NOW(6)) \
          ON DUPLICATE KEY UPDATE written_at = NOW(6)"

@@ -52,9 +52,10 @@ pub(super) async fn commit(
         Ok::<_, SqlFailure>(LinearizableResult::Passed)
     };
     committed.await.unwrap_or_else(|error| {
-        match error.is(&SqlState::DISK_FULL) || error.is(&SqlState::IO_ERROR) {
-            true => LinearizableResult::NoQuorum(error.failure.description),
-            false => inconclusive(error),
+        if error.is(&SqlState::DISK_FULL) || error.is(&SqlState::IO_ERROR) {
+            LinearizableResult::NoQuorum(error.failure.description)
+        } else {
+            inconclusive(error)
         }
     })
 }

@@ -85,7 +85,8 @@ impl<'a> TestedWorld<'a> {
             self.lost_hosts = &hosts(true) - &hosts(false);
             return;
         };
-        let (group, members) = (&config.groups[id], &mut self.damaged.groups[id]);
+        let group = &config.groups[id];
+        let members = &mut self.damaged.groups[id];
         let Some(writer) = members.leader() else { return };
         members.lose(writer, MemberState::Silent, now);
         let cluster = &config.clusters[group.cluster];
@@ -122,12 +123,11 @@ impl<'a> TestedWorld<'a> {
         let mut remark = |remark| self.remark(&plan.workflow, now.mono, remark);
         match call.op.inner() {
             Op::Approval(_) => {
-                let why = match stage.confirms_loss {
-                    true => {
-                        "a silent writer may still work, and neither a guard nor `silent_means` settles that"
-                            .to_owned()
-                    }
-                    false => format!("stage `{name}` is an approval"),
+                let why = if stage.confirms_loss {
+                    "a silent writer may still work, and neither a guard nor `silent_means` settles that"
+                        .to_owned()
+                } else {
+                    format!("stage `{name}` is an approval")
                 };
                 remark(Remark::Limit { result: Survival::Asks, why, by_design: !stage.confirms_loss });
                 return Some((CALL_TAKES, applied("approved")));
@@ -184,7 +184,8 @@ impl<'a> TestedWorld<'a> {
 
     /// Another region with a standby of a lost writer, if the trigger could not choose that region.
     fn unchosen_standby<'d>(&self, daemon: &'d Daemon, plan: &Plan, op: &DatabaseOp) -> Option<&'d str> {
-        let (setup, config) = (daemon.setup(), &daemon.setup().config);
+        let setup = daemon.setup();
+        let config = &daemon.setup().config;
         let id = config.groups.id(&op.cluster).filter(|id| self.damaged.groups[*id].leader_lost.is_some())?;
         let is_fixed = || {
             let mut uses =
@@ -244,7 +245,8 @@ impl<'a> TestedWorld<'a> {
                 ended => return ended,
             },
         };
-        if let Some(rival) = self.unchosen_standby(daemon, plan, op).filter(|_| result == Survival::Recovers)
+        if let Some(rival) = self.unchosen_standby(daemon, plan, op)
+            && result == Survival::Recovers
         {
             result = Survival::Asks;
             why = format!(

@@ -64,7 +64,7 @@ pub fn rehearse(setup: &Setup, evidence: Option<Evidence<'_>>) -> Rehearsals {
     let setup = as_only_site(setup, evidence);
     let config = &setup.config;
     let mut note = |scope: &Scope, rehearsal| {
-        results.entry(setup.workflows[scope.workflow].name.clone()).or_default().push(rehearsal)
+        results.entry(setup.workflows[scope.workflow].name.clone()).or_default().push(rehearsal);
     };
 
     let first = Play::begin(&setup, evidence);
@@ -112,8 +112,11 @@ fn under_way(setup: &Setup, evidence: Evidence<'_>, scope: &Scope, outage: Outag
 
 fn as_only_site(setup: &Setup, evidence: Option<Evidence<'_>>) -> Arc<Setup> {
     let mut config = Config::clone(&setup.config);
-    (config.mode, config.sites, config.evidence) = (Mode::Act, vec![config.site.name.clone()], 1);
-    (config.store.etcd, config.traces) = (None, None);
+    config.mode = Mode::Act;
+    config.sites = vec![config.site.name.clone()];
+    config.evidence = 1;
+    config.store.etcd = None;
+    config.traces = None;
     config.channels.clear();
     // The journal is not copied, so a failback or a rejoin that has run would run again.
     for use_ in &mut config.workflows {

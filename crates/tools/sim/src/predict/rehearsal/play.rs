@@ -73,9 +73,11 @@ impl<'a> Play<'a> {
                 }
             }
         }
-        for _ in (0..WARM_UP_ROUNDS.start).filter(|_| !detached.is_empty()) {
-            self.simulation.probe_everything(0);
-            self.run_for(SECOND);
+        if !detached.is_empty() {
+            for _ in 0..WARM_UP_ROUNDS.start {
+                self.simulation.probe_everything(0);
+                self.run_for(SECOND);
+            }
         }
         for (id, at) in detached {
             self.world.damaged.groups[id].states[at] = MemberState::Detached;
@@ -88,7 +90,8 @@ impl<'a> Play<'a> {
 
     /// A region that serves only in the model, or only in reality.
     fn mismatch(&self) -> Option<String> {
-        let (daemon, real) = (self.daemon(), &self.evidence?.state.health);
+        let daemon = self.daemon();
+        let real = &self.evidence?.state.health;
         daemon.senses().regions.iter().find_map(|(id, state)| {
             let name = daemon.setup().config.regions.name(id);
             let real = real.get(&**name).filter(|real| real.serves() != state.health().serves())?;
@@ -117,19 +120,22 @@ impl<'a> Play<'a> {
 
     /// Lets these outages begin together, and returns the result of each case.
     pub fn lose(mut self, cases: &[(&Scope, Outage)]) -> Vec<Rehearsal> {
-        let (began, mismatch) = (self.simulation.now.mono, self.mismatch());
+        let began = self.simulation.now.mono;
+        let mismatch = self.mismatch();
         let mut courses: Vec<Course<'_>> =
             cases.iter().map(|(scope, outage)| Course::new(self.daemon(), scope, *outage)).collect();
         for (_, outage) in cases {
             self.world.lose(&self.simulation.sites[0].daemon, *outage, began);
         }
-        let (noticed, mut busy_at) = (began + self.time_to_notice(began), began);
+        let noticed = began + self.time_to_notice(began);
+        let mut busy_at = began;
         let is_complete = loop {
             self.run_for(SECOND);
             let now = self.simulation.now;
             self.world.damaged.change_roles(now.mono);
             self.observe(&mut courses);
-            let (daemon, has_recovered) = (self.daemon(), courses.iter().all(|it| it.recovered.is_some()));
+            let daemon = self.daemon();
+            let has_recovered = courses.iter().all(|it| it.recovered.is_some());
             let waits = !has_recovered && (now.mono < noticed || daemon.triggers().is_any_holding());
             if waits || daemon.engine().executions(now).any(|view| view.state != State::Paused) {
                 busy_at = now.mono;
@@ -158,7 +164,8 @@ impl<'a> Play<'a> {
     }
 
     fn observe(&mut self, courses: &mut [Course<'_>]) {
-        let (daemon, now) = (self.daemon(), self.simulation.now);
+        let daemon = self.daemon();
+        let now = self.simulation.now;
         let ended: BTreeMap<_, _> =
             daemon.engine().settled().map(|view| (view.workflow.as_str(), view)).collect();
         courses.iter_mut().for_each(|course| course.observe(daemon, &self.world.damaged, &ended, now.mono));
@@ -169,7 +176,8 @@ impl<'a> Play<'a> {
 
     /// Runs the workflow as an operator would, if its trigger asks for that.
     fn answer_trigger(&mut self, course: &mut Course<'_>) {
-        let (daemon, now) = (&mut self.simulation.sites[0].daemon, self.simulation.now);
+        let daemon = &mut self.simulation.sites[0].daemon;
+        let now = self.simulation.now;
         let (why, by_design) = match daemon.triggers().hindrance(
             daemon.situation(),
             course.scope.workflow,
@@ -181,7 +189,8 @@ impl<'a> Play<'a> {
             Some(Hindrance::Blocked(_)) | None => return,
         };
         let setup = Arc::clone(daemon.setup());
-        let (workflow, regions) = (&setup.workflows[course.scope.workflow].name, &setup.config.regions);
+        let workflow = &setup.workflows[course.scope.workflow].name;
+        let regions = &setup.config.regions;
         let trigger = setup.config.workflows[course.scope.workflow]
             .when
             .iter()

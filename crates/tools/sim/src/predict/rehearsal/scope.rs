@@ -34,8 +34,10 @@ impl Scope {
     }
 
     fn of(daemon: &Daemon, position: usize, promoted: &BTreeSet<ClusterId>) -> Self {
-        let (situation, config) = (daemon.situation(), &daemon.setup().config);
-        let (workflow, triggers) = (&daemon.setup().workflows[position], &config.workflows[position].when);
+        let situation = daemon.situation();
+        let config = &daemon.setup().config;
+        let workflow = &daemon.setup().workflows[position];
+        let triggers = &config.workflows[position].when;
         let has = |is: fn(&Op) -> bool| {
             workflow.stages.iter().any(|stage| matches!(&stage.spec, Spec::Fixed(op) if is(op)))
         };
@@ -94,7 +96,8 @@ impl Scope {
             }
         }
         for &cluster in &self.databases {
-            let (name, group) = (config.clusters.name(cluster), daemon.situation().servers(cluster)?);
+            let name = config.clusters.name(cluster);
+            let group = daemon.situation().servers(cluster)?;
             let members = &config.groups[group].members;
             let Some(writer) = world.groups[group].leader() else {
                 return Some(format!("`{name}` gets no new writer"));
@@ -106,7 +109,8 @@ impl Scope {
                 self.services.iter().filter(|id| config.services[**id].switched_by == SwitchedBy::Workflow)
             {
                 if let Some(region) = answered(daemon, id).into_iter().find(is_standby) {
-                    let (service, region) = (config.services.name(id), config.regions.name(region));
+                    let service = config.services.name(id);
+                    let region = config.regions.name(region);
                     return Some(format!("clients of {service} get {region}, where `{name}` has no writer"));
                 }
             }

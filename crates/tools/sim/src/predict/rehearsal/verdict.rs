@@ -113,7 +113,8 @@ impl<'a> Ending<'a> {
         (began, now): (Mono, Now),
         is_complete: bool,
     ) -> Self {
-        let (mut executions, mut movers) = (BTreeMap::new(), BTreeMap::new());
+        let mut executions = BTreeMap::new();
+        let mut movers = BTreeMap::new();
         for view in daemon.engine().settled().cloned().chain(daemon.engine().executions(now)) {
             for moved in &view.moves {
                 let (Moved::Database(name) | Moved::Service(name)) = &moved.what;
@@ -137,11 +138,12 @@ impl<'a> Ending<'a> {
         for (_, remark) in remarks.filter(|(at, _)| recovered.since(*at) > Duration::from_secs(1)) {
             match remark {
                 Remark::Limit { result, why, by_design } if *result > rehearsal.result => {
-                    (rehearsal.result, rehearsal.why, rehearsal.by_design) =
-                        (*result, why.clone(), *by_design);
+                    rehearsal.result = *result;
+                    rehearsal.why = why.clone();
+                    rehearsal.by_design = *by_design;
                 }
                 Remark::Trusted(what) if !rehearsal.trusted.contains(what) => {
-                    rehearsal.trusted.push(what.clone())
+                    rehearsal.trusted.push(what.clone());
                 }
                 Remark::Delay(span) => time += *span,
                 Remark::Limit { .. } | Remark::Trusted(_) => {}
@@ -199,19 +201,19 @@ impl<'a> Ending<'a> {
                 config.regions.name(target)
             ));
         }
-        let (twin, server) = self
-            .twin
-            .get_or_init(|| config.twin_of(course.outage.region))
-            .clone()
-            .filter(|_| course.outage.writer_of.is_none())?;
+        let (twin, server) = self.twin.get_or_init(|| config.twin_of(course.outage.region)).clone()?;
+        if course.outage.writer_of.is_some() {
+            return None;
+        }
         Some(format!("{region} and {} check the same server, {server}", config.regions.name(twin)))
     }
 
     fn explain_failure(&self, course: &Course<'_>) -> Rehearsal {
-        let (daemon, Course { scope, outage, .. }) = (self.daemon, course);
+        let daemon = self.daemon;
+        let Course { scope, outage, .. } = course;
         let config = &daemon.setup().config;
-        let (workflow, region) =
-            (&daemon.setup().workflows[scope.workflow].name, config.regions.name(outage.region));
+        let workflow = &daemon.setup().workflows[scope.workflow].name;
+        let region = config.regions.name(outage.region);
         let result = |result, why: String| Rehearsal::new(outage.named(config), result, why);
         let by_design = |survival, why| Rehearsal { by_design: true, ..result(survival, why) };
         let impact = scope.failure(daemon, &self.world.damaged, *outage);

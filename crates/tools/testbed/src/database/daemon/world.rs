@@ -28,7 +28,8 @@ impl World {
         }
         let seconds = self.cluster.now;
         let now = Now { mono: Mono(Duration::from_secs(seconds)), wall: wall(seconds) };
-        let (round, memory) = (self.cluster.round(), &mut self.daemon.memory);
+        let round = self.cluster.round();
+        let memory = &mut self.daemon.memory;
         memory.log = WriterLog::hear(memory.log.take(), &round, now);
         if !self.daemon.op.redis {
             memory.rewinds.hear(&self.daemon.op.addresses(), &round, now.wall);
@@ -42,7 +43,8 @@ impl World {
 
     /// An operator checks the servers that an alert calls diverged, and confirms those that have the writer's data.
     pub fn confirm_standbys(&mut self, writer: usize) {
-        let (cluster, servers) = (&self.cluster, self.daemon.op.addresses());
+        let cluster = &self.cluster;
+        let servers = self.daemon.op.addresses();
         for at in cluster.all().filter(|at| cluster.has_prefix_of(*at, writer)) {
             let rewinds = &mut self.daemon.memory.rewinds;
             if rewinds.branches().differ(&servers[at], &servers[writer]) {
@@ -58,7 +60,8 @@ impl World {
     }
 
     fn assess(&self) -> Assessment {
-        let (cluster, daemon) = (&self.cluster, &self.daemon);
+        let cluster = &self.cluster;
+        let daemon = &self.daemon;
         let servers = cluster.all().map(|at| databases::Server {
             region: daemon.op.nodes[at].region.clone(),
             role: cluster.probed_role(at),
@@ -92,7 +95,8 @@ impl World {
         }
         let assessment = self.assess();
         self.check_alerts(&assessment);
-        let (daemon, now) = (&mut self.daemon, self.cluster.now);
+        let daemon = &mut self.daemon;
+        let now = self.cluster.now;
         daemon.superseded_since = assessment.superseded.then(|| daemon.superseded_since.unwrap_or(now));
         let Some((successor, token)) = daemon.promotion else { return };
         for at in assessment.restore {

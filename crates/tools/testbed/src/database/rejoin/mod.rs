@@ -45,9 +45,12 @@ impl World {
         let is_apart =
             |at: &usize| cluster.servers[*at].connection.is_none() && !cluster.servers[*at].accepts_writes();
         let servers: Vec<usize> = cluster.all().filter(|at| !is_sensible || is_apart(at)).collect();
-        let Some(at) = self.rng.choice(servers).filter(|_| !cluster.product.has_gtids()) else {
+        let Some(at) = self.rng.choice(servers) else {
             return;
         };
+        if cluster.product.has_gtids() {
+            return;
+        }
         if self.cluster.has_operator() {
             self.rejoin_by_operator(at);
             return;
@@ -60,7 +63,8 @@ impl World {
 
     /// The servers that one stage changes together with this one.
     fn rejoined_with(&self, at: usize) -> Vec<usize> {
-        let (cluster, is_regional) = (&self.cluster, self.cluster.product == Product::Valkey);
+        let cluster = &self.cluster;
+        let is_regional = self.cluster.product == Product::Valkey;
         let is_near = |other: &usize| cluster.servers[*other].region == cluster.servers[at].region;
         cluster.all().filter(|other| *other == at || (is_regional && is_near(other))).collect()
     }
@@ -73,15 +77,14 @@ impl World {
             && !self.cluster.regions[server.region].is_hidden;
         let promoted = self.daemon.promotion.map(|(_, token)| token);
         let region = format!("r{}", server.region);
-        let (op, token) = (
-            DatabaseOp { promoted, region, context: self.daemon.context(), ..self.daemon.op.clone() },
-            self.daemon.next_token(),
-        );
+        let op = DatabaseOp { promoted, region, context: self.daemon.context(), ..self.daemon.op.clone() };
+        let token = self.daemon.next_token();
         let Some(rejoin) = self.rejoins.get_mut(&at).filter(|it| can_call && it.run.is_none()) else {
             return;
         };
         rejoin.approved = rejoin.asked.take().unwrap_or(rejoin.approved.clone());
-        let (policy, approved) = (rejoin.policy, rejoin.approved.clone());
+        let policy = rejoin.policy;
+        let approved = rejoin.approved.clone();
         rejoin.run = Some(Box::new(Run::new(at, op, token, policy, approved.clone())));
         trace!(self, "rejoin of s{at}: an attempt begins, {policy:?}, approved: {approved:?}");
     }
@@ -101,8 +104,10 @@ impl World {
             let dies = (is_on_host && self.cluster.servers[at].power == Power::Dead)
                 || self.rng.u32(..200) < self.interference;
             let result = if dies { Err(Ended::Killed) } else { run.step(self) };
-            for locked in self.rejoined_with(at).into_iter().filter(|_| result.is_err()) {
-                self.cluster.servers[locked].lock.take_if(|holder| *holder == Holder::Rejoin);
+            if result.is_err() {
+                for locked in self.rejoined_with(at) {
+                    self.cluster.servers[locked].lock.take_if(|holder| *holder == Holder::Rejoin);
+                }
             }
             let Some(rejoin) = self.rejoins.get_mut(&at) else { continue };
             let Err(ended) = result else {

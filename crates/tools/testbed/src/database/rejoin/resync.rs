@@ -34,12 +34,13 @@ impl Run {
             return Err(Ended::Killed);
         }
         let cluster = &world.cluster;
-        let observe = |at: usize| match cluster.answers(at) {
-            true => {
+        let observe = |at: usize| {
+            if cluster.answers(at) {
                 let busy = cluster.servers[at].lock == Some(Holder::Move);
                 Server::Answers(ReportedState { busy, ..cluster.state(at) })
+            } else {
+                cluster.absent()
             }
-            false => cluster.absent(),
         };
         self.snapshot = Snapshot::new(cluster.all().map(observe).collect(), wall(cluster.now));
         self.starts = cluster.servers.iter().map(|server| server.starts).collect();
@@ -52,16 +53,19 @@ impl Run {
         let locked: Vec<usize> =
             cluster.all().filter(|at| cluster.servers[*at].lock == Some(Holder::Rejoin)).collect();
         let known = Known { sources: &sources, saved: &self.resync.saved, locked: &locked, copying: &[] };
-        let (done, mut goal) = (self.resync.course.done(), self.goal);
+        let done = self.resync.course.done();
+        let mut goal = self.goal;
         let turn = resync::assess(&self.snapshot, &self.request(), (known, self.policy), (done, &mut goal));
         self.goal = goal;
         let (writer, next) = turn.map_err(|verdict| self.ended_by(world, verdict))?;
-        (self.writer, self.writers_commits) = (writer, world.cluster.servers[writer].commits());
+        self.writer = writer;
+        self.writers_commits = world.cluster.servers[writer].commits();
         Ok(next)
     }
 
     fn change(&mut self, world: &mut World, at: usize, change: Change) -> Result<(), Ended> {
-        let (cluster, writer) = (&world.cluster, self.writer);
+        let cluster = &world.cluster;
+        let writer = self.writer;
         let has_session = |at: usize| cluster.answers(at) && cluster.servers[at].starts == self.starts[at];
         let is_locked = has_session(at) && cluster.servers[at].lock == Some(Holder::Rejoin);
         // Unknowable: a promotion by hand in the moment between two commands. The attempt ends instead.
@@ -72,7 +76,10 @@ impl Run {
         }
         let server = &mut world.cluster.servers[at];
         match change {
-            Change::Detach => (server.source, server.connection) = (None, None),
+            Change::Detach => {
+                server.source = None;
+                server.connection = None;
+            }
             Change::SetAside => self.resync.saved.push((at, Log::Offsets(server.offsets()))),
             Change::Save => {
                 self.resync.saved.push((at, Log::Offsets(server.offsets())));

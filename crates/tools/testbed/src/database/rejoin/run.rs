@@ -127,7 +127,8 @@ impl Run {
     ) -> Result<(), Ended> {
         match (of.course)(self).advance() {
             Action::Observe => {
-                let (turn, now) = ((of.decide)(self, world)?, self.clock);
+                let turn = (of.decide)(self, world)?;
+                let now = self.clock;
                 trace!(world, "rejoin of s{} with s{}: {turn:?}{}", self.at, self.writer, world.cluster);
                 let writer = &world.cluster.servers[self.writer];
                 if self.goal.is_some() {
@@ -140,7 +141,8 @@ impl Run {
             }
             Action::Perform(step) => {
                 trace!(world, "rejoin of s{}: {step:?}", self.at);
-                let (instead, now) = ((of.perform)(self, world, step)?, self.clock);
+                let instead = (of.perform)(self, world, step)?;
+                let now = self.clock;
                 (of.course)(self).performed(step, instead, now);
             }
             Action::Pause(_) => {
@@ -198,7 +200,8 @@ impl Run {
     fn decide(&mut self, world: &mut World) -> Result<Turn<Step>, Ended> {
         self.writer = self.observe(world)?;
         self.starts = world.cluster.servers.iter().map(|server| server.starts).collect();
-        let (server, writer) = (&world.cluster.servers[self.at], &world.cluster.servers[self.writer]);
+        let server = &world.cluster.servers[self.at];
+        let writer = &world.cluster.servers[self.writer];
         self.writers_commits = writer.commits();
         let installation = match (server.is_running(), server.is_primary()) {
             (true, _) => Installation::Running,
@@ -207,7 +210,8 @@ impl Run {
         };
         let is_locked = server.lock == Some(Holder::Rejoin);
         let facts = Facts { installation, is_locked, is_delayed: false, is_awaited: false };
-        let (mut goal, servers) = (self.goal, (self.at, self.writer));
+        let mut goal = self.goal;
+        let servers = (self.at, self.writer);
         let turn =
             wal::assess(&self.snapshot, &self.request(), servers, facts, (self.course.done(), &mut goal));
         self.goal = goal;
@@ -225,7 +229,8 @@ impl Run {
     }
 
     fn perform(&mut self, world: &mut World, step: Step) -> Result<Option<Turn<Step>>, Ended> {
-        let (at, server) = (self.at, &world.cluster.servers[self.at]);
+        let at = self.at;
+        let server = &world.cluster.servers[self.at];
         let is_locked = server.lock == Some(Holder::Rejoin);
         // Unknowable: a start in the moment between two commands of the agent. The attempt ends instead.
         let is_untouched = !server.is_running() && server.starts == self.starts[at];
@@ -247,7 +252,8 @@ impl Run {
             Step::Detach if is_untouched => {
                 self.check_detach(world);
                 let server = &mut world.cluster.servers[at];
-                (server.source, server.is_detached) = (None, true);
+                server.source = None;
+                server.is_detached = true;
                 world.note_overwritten(at);
             }
             Step::Repoint if is_untouched => {
@@ -261,8 +267,11 @@ impl Run {
                 }
             }
             Step::Install(plan) => {
-                let new = self.fetched.take().filter(|_| is_untouched);
-                let Some(new) = new.filter(|_| self.recheck(world).is_ok()) else {
+                let fetched = self.fetched.take();
+                let new = if is_untouched { fetched } else { None };
+                let is_usable = new.is_some() && self.recheck(world).is_ok();
+                let new = if is_usable { new } else { None };
+                let Some(new) = new else {
                     world.reach("rejoin: new data is discarded");
                     if !world.cluster.servers[at].is_primary() {
                         world.cluster.start(at);
@@ -271,7 +280,9 @@ impl Run {
                 };
                 self.check_install(world, plan, &new);
                 let server = &mut world.cluster.servers[at];
-                (server.replayed, server.log, server.is_paused) = (new.len(), new, false);
+                server.replayed = new.len();
+                server.log = new;
+                server.is_paused = false;
                 world.cluster.repoint(at, self.writer);
             }
             Step::Start if is_untouched => world.cluster.start(at),
@@ -281,7 +292,8 @@ impl Run {
     }
 
     fn compare(&mut self, world: &mut World) -> Result<Turn<Step>, Ended> {
-        let (server, writer) = (&world.cluster.servers[self.at], &world.cluster.servers[self.writer]);
+        let server = &world.cluster.servers[self.at];
+        let writer = &world.cluster.servers[self.writer];
         self.lineage = lineage(&server.log, &writer.log, world.rng.u32(..8) == 0);
         let cut = rejoin::cut(&self.snapshot, &self.request(), self.at, self.writer);
         let comparison = Comparison {
@@ -290,7 +302,8 @@ impl Run {
             is_detached: server.is_detached,
             can_rewind: world.rng.u32(..4) > 0,
         };
-        let (servers, done) = ((self.at, self.writer), self.course.done());
+        let servers = (self.at, self.writer);
+        let done = self.course.done();
         let turn =
             wal::after_comparison(&self.snapshot, &self.request(), servers, (comparison, self.policy), done);
         trace!(world, "rejoin of s{}: {comparison:?}: {turn:?}", self.at);

@@ -67,7 +67,8 @@ impl World {
 
     /// Records what a round of probes can show.
     pub fn witness(&mut self) {
-        let (cluster, witnessed) = (&self.cluster, &mut self.daemon.memory.witnessed);
+        let cluster = &self.cluster;
+        let witnessed = &mut self.daemon.memory.witnessed;
         let writers = cluster.writers();
         let previous = std::mem::replace(&mut witnessed.probed_at, cluster.now);
         witnessed.blind.extend((cluster.now > previous + 1).then_some(previous..cluster.now));

@@ -73,9 +73,10 @@ impl Drains {
                 DrainCause::Lost => health.is_some_and(Health::is_bad),
                 DrainCause::Dialled(execution) => moves_away(&dials, execution, region),
             };
-            match lasts {
-                true => drain.advance(&loads, health, now.wall),
-                false => drain.close(DrainEnd::CauseEnded, now.wall),
+            if lasts {
+                drain.advance(&loads, health, now.wall);
+            } else {
+                drain.close(DrainEnd::CauseEnded, now.wall);
             }
         }
         self.keep(now.mono, storage);
@@ -101,7 +102,7 @@ impl Drains {
         };
         if !self.is_measuring(name, &DrainCause::Lost) {
             let baseline = readings.before_loss(config, region, now.mono);
-            let baseline = baseline.filter(|_| is_within(LATE, known.since, now));
+            let baseline = if is_within(LATE, known.since, now) { baseline } else { None };
             self.add(Drain::begin(name, DrainCause::Lost, known.since, baseline, loads), storage);
         }
     }
@@ -128,10 +129,8 @@ impl Drains {
         let own = loads.get(name).map(|load| load.value);
         let highest = dials.filter_map(|drain| drain.baseline).chain(own).reduce(f64::max);
         // The order's own time is that of another site's clock, so it counts only if the difference is large.
-        let (began, baseline) = match is_within(LATE, order.since, now) {
-            true => (now.wall, highest),
-            false => (order.since, None),
-        };
+        let (began, baseline) =
+            if is_within(LATE, order.since, now) { (now.wall, highest) } else { (order.since, None) };
         self.add(Drain::begin(name, DrainCause::Drained, began, baseline, loads), storage);
     }
 

@@ -38,7 +38,8 @@ impl Drains {
     /// Resumes from the measurements that an earlier process has stored.
     pub(crate) fn restored(state: &BTreeMap<String, Value>) -> Self {
         let all = state.iter().filter_map(|(key, value)| {
-            let (number, drain) = (key.strip_prefix(KEY)?.parse().ok()?, Drain::deserialize(value).ok()?);
+            let number = key.strip_prefix(KEY)?.parse().ok()?;
+            let drain = Drain::deserialize(value).ok()?;
             Some((number, Entry { kept: Some((drain.clone(), Mono::default())), drain }))
         });
         Self { all: all.collect(), dialling: BTreeMap::new() }

@@ -126,10 +126,12 @@ impl Drain {
     /// How many percent of the baseline have left if the region has this load; `None` without a baseline.
     pub fn percent_left_at(&self, load: f64) -> Option<f64> {
         let baseline = self.baseline?;
-        Some(match baseline > 0.0 {
-            true => percent(baseline - load, baseline),
-            false if load > 0.0 => 0.0,
-            false => 100.0,
+        Some(if baseline > 0.0 {
+            percent(baseline - load, baseline)
+        } else if load > 0.0 {
+            0.0
+        } else {
+            100.0
         })
     }
 
@@ -139,7 +141,7 @@ impl Drain {
         // The load of a dead region drops to zero although its clients have gone nowhere. An operator who drains a
         // region asks only whether it is idle.
         let may_estimate = self.cause != DrainCause::Drained && health.is_some_and(Health::is_bad);
-        let own = own.filter(|_| !(may_estimate && health == Some(Health::Unreachable)));
+        let own = if (may_estimate && health == Some(Health::Unreachable)) { None } else { own };
         // `region drain --wait` needs a baseline even after the time limit.
         let wants_baseline = match self.cause {
             DrainCause::Drained => true,
@@ -163,7 +165,7 @@ impl Drain {
             None => return,
         };
         let left = own.map(|own| Reading { value: baseline - own.value, ..own });
-        let left = left.or_else(|| self.gain_of_others(loads).filter(|_| may_estimate));
+        let left = left.or_else(|| if may_estimate { self.gain_of_others(loads) } else { None });
         self.unknown = left.is_none();
         let Some(left) = left else { return };
         // A sample from before the start says nothing about the drain.

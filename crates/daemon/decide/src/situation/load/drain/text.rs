@@ -28,7 +28,8 @@ impl Drain {
     }
 
     fn start(&self) -> String {
-        let (region, at) = (&self.region, self.began.strftime("%H:%M:%S UTC"));
+        let region = &self.region;
+        let at = self.began.strftime("%H:%M:%S UTC");
         let when = match &self.cause {
             DrainCause::Drained => format!("when {region} was drained at {at}"),
             DrainCause::Lost => format!("when {region} was lost at {at}"),

@@ -22,14 +22,15 @@ impl Together {
     fn take_in(&mut self, pending: Option<Pending>, dynamic: Vec<u8>) -> u64 {
         let (deleted, added) = difference(&self.dynamic, &dynamic);
         let same = pending.is_none() && deleted.is_empty() && added.is_empty();
-        if let Some(digest) = self.digest.filter(|_| same) {
+        if same && let Some(digest) = self.digest {
             return digest;
         }
         self.dynamic = dynamic;
         let mut change = ZoneDifference::Records { deleted, added };
         if let Some(pending) = pending {
             change = joined(change, pending.change);
-            (self.soa, self.basis) = (pending.soa, pending.basis);
+            self.soa = pending.soa;
+            self.basis = pending.basis;
         }
         self.since = self.since.take().map(|since| joined(since, change));
         let digest = whole(self.basis.digest, &self.basis.soa, &self.dynamic);
@@ -150,7 +151,8 @@ impl VersionedZone {
             state.withheld = why;
             // Answers show the serial of each update, although no server may fetch that version here.
             if state.serial != serial {
-                (state.serial, state.soa) = (serial, soa_with_serial(&state.soa, serial));
+                state.serial = serial;
+                state.soa = soa_with_serial(&state.soa, serial);
                 self.together.since = None;
             }
             return (is_news, None);
@@ -161,7 +163,8 @@ impl VersionedZone {
         if since.is_some() && old.serial == serial {
             return (old.withheld != self.barred, None);
         }
-        let (soa, dynamic) = (self.together.soa.clone(), self.together.dynamic.clone());
+        let soa = self.together.soa.clone();
+        let dynamic = self.together.dynamic.clone();
         let ceiling = serial.plus(SERIALS_RESERVED);
         self.publish(
             PublishedVersions { serial, ceiling, digest, sealed: false, epoch: None },

@@ -73,7 +73,8 @@ impl<'a> Attempt<'a> {
     async fn replication(&mut self, writer: ServerId) -> CallResult<Replication> {
         let has_diverged = self.task.op.have_diverged(self.id, writer)
             && self.directory().rebuilt_by(self.terms.execution()).is_none();
-        let (task, node) = (self.task, self.survey.session(self.id)?);
+        let task = self.task;
+        let node = self.survey.session(self.id)?;
         self.trial = match self.trial.filter(|(tried, _)| *tried == writer) {
             Some((_, Trial::Running)) => Some((writer, source::trial(node, task).await?)),
             other => other,
@@ -108,7 +109,8 @@ impl<'a> Attempt<'a> {
 
     /// Makes sure that the answering server is the one on this host, and that its replication is of a supported kind.
     pub async fn check_server(&mut self) -> CallResult<()> {
-        let (variables, name) = (self.variables(self.id).await?, self.name(self.id));
+        let variables = self.variables(self.id).await?;
+        let name = self.name(self.id);
         let state = &self.survey.session(self.id)?.state;
         let is_mysql = state.product == Product::Mysql;
         let has_channel = is_mysql && state.source.as_ref().is_some_and(|source| !source.channel.is_empty());
@@ -130,12 +132,13 @@ impl<'a> Attempt<'a> {
     /// Whether the last observation was made under the lock, and found no other stage at work. Takes the lock for the
     /// next observation.
     pub async fn is_locked(&mut self) -> CallResult<bool> {
-        let (task, name) = (self.task, self.name(self.id));
+        let task = self.task;
+        let name = self.name(self.id);
         if self.survey.snapshot().state(self.id).is_none_or(|state| state.busy) {
             return Ok(false);
         }
-        let (node, cannot) =
-            (self.survey.session(self.id)?, |error| stopped(&format!("cannot lock {name}"), &error));
+        let node = self.survey.session(self.id)?;
+        let cannot = |error| stopped(&format!("cannot lock {name}"), &error);
         let is_held = node.has_rejoin_lock(task).await.map_err(cannot)?;
         if !is_held {
             node.lock_for_rejoin(task).await.map_err(cannot)?;
@@ -144,18 +147,20 @@ impl<'a> Attempt<'a> {
     }
 
     async fn catch_up(&mut self, writer: ServerId) -> CallResult<Turn<Step>> {
-        let (name, theirs) = (self.name(self.id), self.executed(writer)?);
+        let name = self.name(self.id);
+        let theirs = self.executed(writer)?;
         let released = self.survey.session(self.id)?.release_rejoin_lock(self.task).await;
         released.map_err(|error| stopped(&format!("cannot unlock {name}"), &error))?;
         let state = &self.survey.session(self.id)?.state;
         let is_delayed = state.source.as_ref().is_some_and(|source| source.delay > 0);
         let own = if is_delayed { &state.received } else { &state.executed }.clone();
-        let why = match gtids::follows(self.survey.snapshot(), self.id, writer) {
-            false => format!("{name} does not replicate from {}{}", self.name(writer), self.stalled()),
-            true => match own.lacks(self.goal.get_or_insert(theirs)) {
+        let why = if gtids::follows(self.survey.snapshot(), self.id, writer) {
+            match own.lacks(self.goal.get_or_insert(theirs)) {
                 0 => return Ok(Turn::Done),
                 short => format!("{name} follows the writer, but still lacks {short} of its transactions"),
-            },
+            }
+        } else {
+            format!("{name} does not replicate from {}{}", self.name(writer), self.stalled())
         };
         Ok(Turn::Wait { why, progress: own.count(), limit: STALLED_AFTER })
     }
@@ -167,7 +172,8 @@ impl<'a> Attempt<'a> {
     }
 
     pub async fn start(&mut self) -> CallResult<()> {
-        (self.trial, self.has_interrupted) = (None, false);
+        self.trial = None;
+        self.has_interrupted = false;
         host::start(self.host, &self.name(self.id), self.task.deadline).await
     }
 }
@@ -180,13 +186,16 @@ impl Procedure for Attempt<'_> {
     }
 
     async fn decide(&mut self, course: &Course<Step>, _: Mono) -> CallResult<Turn<Step>> {
-        let (id, writer, name) = (self.id, self.writer()?, self.name(self.id));
+        let id = self.id;
+        let writer = self.writer()?;
+        let name = self.name(self.id);
         if self.survey.snapshot().state(id).is_none() {
             return self.await_answer(course.done()).await;
         }
         self.check_server().await?;
         let replication = self.replication(writer).await?;
-        let (snapshot, request) = (self.survey.snapshot(), self.terms.request());
+        let snapshot = self.survey.snapshot();
+        let request = self.terms.request();
         let next = gtids::next(snapshot, &request, (id, writer), replication, self.terms.policy);
         let is_replaced = course.done().iter().any(|step| matches!(step, Step::Replace(_)));
         Ok(match next.map_err(ended_by)? {
@@ -209,7 +218,9 @@ impl Procedure for Attempt<'_> {
     }
 
     async fn perform(&mut self, step: Step, _: &[Step]) -> CallResult<Option<Turn<Step>>> {
-        let (task, id, writer) = (self.task, self.id, self.writer()?);
+        let task = self.task;
+        let id = self.id;
+        let writer = self.writer()?;
         match step {
             Step::Start => self.start().await?,
             Step::Repoint => {
@@ -243,7 +254,8 @@ impl Procedure for Attempt<'_> {
     }
 
     async fn finish(&mut self, done: &[Step]) -> CallResult<Outcome> {
-        let (writer, execution) = (self.writer()?, self.terms.execution());
+        let writer = self.writer()?;
+        let execution = self.terms.execution();
         let method = match done.last() {
             _ if !self.directory().kept_for(execution).is_empty() => {
                 ("copy", "has a new copy of the data, and follows")

@@ -62,7 +62,8 @@ pub(super) async fn fetch(
     new: &Path,
     deadline: Deadline,
 ) -> io::Result<GtidSet> {
-    let ([backup, mbstream], pipe) = (TOOLS.map(|name| text(&tools.join(name))), new.join("pointsman.pipe"));
+    let [backup, mbstream] = TOOLS.map(|name| text(&tools.join(name)));
+    let pipe = new.join("pointsman.pipe");
     at(new, DirBuilder::new().mode(0o700).create(new))?;
     at(&pipe, mknodat(CWD, &pipe, FileType::Fifo, Mode::RUSR | Mode::WUSR, 0).map_err(io::Error::from))?;
     let extract = vec![mbstream, "-x".to_owned(), "-C".to_owned(), text(new)];

@@ -55,7 +55,8 @@ pub(super) async fn fetch(
     let mut contact = Contact::new(task.deadline.left());
     let mut session = log_in(&mut contact, task, own, (user, Some(password))).await?;
     session.query(&contact, &format!("SET SESSION sql_mode = '', @held = GET_LOCK({LOCK}, 0)")).await?;
-    let (address, password) = (&writer.target.address, read_secret(password, task.statement()).await?);
+    let address = &writer.target.address;
+    let password = read_secret(password, task.statement()).await?;
     let tls = if writer.target.tls == PostgresTls::Disable { "" } else { " REQUIRE SSL" };
     let [user, host, password, new] =
         [user, &address.host, password.reveal(), &new.to_string_lossy()].map(quoted);

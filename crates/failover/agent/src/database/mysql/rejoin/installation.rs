@@ -199,7 +199,8 @@ pub(super) fn is_local(host: &Host, product: Product, variables: &Variables) -> 
 
 /// Makes sure that the server would not accept writes if it was started.
 pub(super) async fn starts_read_only(host: &Host, deadline: Deadline) -> io::Result<()> {
-    let (program, options) = (host.product.program.display(), host.product.options.display());
+    let program = host.product.program.display();
+    let options = host.product.options.display();
     let print = [program.to_string(), format!("--defaults-file={options}"), "--print-defaults".to_owned()];
     let arguments = command::run(&print, None, deadline).await?;
     let path = host.data.join("mysqld-auto.cnf");
@@ -207,12 +208,13 @@ pub(super) async fn starts_read_only(host: &Host, deadline: Deadline) -> io::Res
         Some(bytes) => at(&path, serde_json::from_slice(&bytes).map_err(io::Error::from))?,
         None => Value::Null,
     };
-    match is_read_only(&arguments, &persisted) {
-        true => Ok(()),
-        false => Err(io::Error::other(format!(
+    if is_read_only(&arguments, &persisted) {
+        Ok(())
+    } else {
+        Err(io::Error::other(format!(
             "{} would accept writes after a start: write `read_only = ON` under [mysqld] in {options}",
             host.server
-        ))),
+        )))
     }
 }
 

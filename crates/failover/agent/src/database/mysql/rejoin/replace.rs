@@ -54,16 +54,20 @@ async fn tablespaces(node: &mut Node, task: Task<'_>) -> Result<(u64, u64), Mysq
     let outside = format!(
         "SELECT COUNT(*) FROM information_schema.{files} WHERE {path} LIKE '/%' AND LOCATE(@@datadir, {path}) <> 1"
     );
-    let (bytes, outside) = (node.value(task, &bytes).await?, node.value(task, &outside).await?);
+    let bytes = node.value(task, &bytes).await?;
+    let outside = node.value(task, &outside).await?;
     Ok((bytes.parse().unwrap_or_default(), outside.parse().unwrap_or_default()))
 }
 
 impl Attempt<'_> {
     /// Tests everything that a copy of this server needs, and returns the settings of both servers. Changes nothing.
     pub(super) async fn check_copy(&mut self, writer: ServerId) -> CallResult<(Variables, Variables)> {
-        let (task, name, writer_name) = (self.task, self.name(self.id), self.name(writer));
+        let task = self.task;
+        let name = self.name(self.id);
+        let writer_name = self.name(writer);
         let refuse = |why: String| Err(not_applied(why, RetryAdvice::Backoff));
-        let (own, theirs) = (self.variables(self.id).await?, self.variables(writer).await?);
+        let own = self.variables(self.id).await?;
+        let theirs = self.variables(writer).await?;
         if let Some(setting) = own.outside() {
             return refuse(format!(
                 "{name} cannot get a copy atomically, because `{setting}` is not directly in its data directory: move \
@@ -89,10 +93,12 @@ impl Attempt<'_> {
         {
             return refuse(format!("{name} could not start on a copy of {writer_name}: `{setting}` differs"));
         }
-        let (mut bytes, mut series) = (0, Vec::new());
+        let mut bytes = 0;
+        let mut series = Vec::new();
         for id in [self.id, writer] {
             let name = self.name(id);
-            let (node, cannot) = (self.survey.session(id)?, |error| stopped(&name, &error));
+            let node = self.survey.session(id)?;
+            let cannot = |error| stopped(&name, &error);
             let outside;
             (bytes, outside) = tablespaces(node, task).await.map_err(cannot)?;
             if outside > 0 {
@@ -119,7 +125,8 @@ impl Attempt<'_> {
 
     /// Tests that the server would start read-only, and could then log in for replication.
     async fn check_restart(&mut self, writer: ServerId) -> CallResult<()> {
-        let (task, name) = (self.task, self.name(self.id));
+        let task = self.task;
+        let name = self.name(self.id);
         installation::starts_read_only(self.host, task.statement()).await.map_err(failed)?;
         let node = self.survey.session(self.id)?;
         if settings::starts_read_only(node, task).await.is_ok_and(|known| known == Some(false)) {
@@ -152,8 +159,11 @@ impl Attempt<'_> {
     }
 
     pub(super) async fn replace(&mut self, writer: ServerId, plan: Replacement) -> CallResult<()> {
-        let (task, directory, name) = (self.task, self.directory(), self.name(self.id));
-        let (basis, new) = (self.basis(writer), directory.scratch());
+        let task = self.task;
+        let directory = self.directory();
+        let name = self.name(self.id);
+        let basis = self.basis(writer);
+        let new = directory.scratch();
         let stopping = async {
             self.copy(&basis, &new).await?;
             self.recheck(&basis).await?;
@@ -185,7 +195,9 @@ impl Attempt<'_> {
 
     /// Makes a complete data directory in `new`.
     async fn copy(&mut self, basis: &Basis, new: &Path) -> CallResult<()> {
-        let (task, host, writer) = (self.task, self.host, basis.writer);
+        let task = self.task;
+        let host = self.host;
+        let writer = basis.writer;
         let (own, theirs) = self.check_copy(writer).await?;
         let servers = (&task.op.nodes[self.id], &task.op.nodes[writer]);
         let node = self.survey.session(self.id)?;
@@ -260,7 +272,8 @@ impl Attempt<'_> {
     }
 
     async fn confirm(&mut self, basis: &Basis) -> CallResult<()> {
-        let (now, name) = (self.basis(self.writer()?), self.name(self.id));
+        let now = self.basis(self.writer()?);
+        let name = self.name(self.id);
         let why = if (now.writer, now.history) != (basis.writer, basis.history) {
             "the writer has changed during the copy".to_owned()
         } else if now.own != basis.own || (now.own.is_some() && !is_detached(self.survey.session(self.id)?)) {

@@ -69,7 +69,8 @@ pub(super) async fn earlier_trial(
     task: Task<'_>,
     writer: &DatabaseNode,
 ) -> CallResult<Trial> {
-    let (status, address) = (status(node, task).await?, &writer.target.address);
+    let status = status(node, task).await?;
+    let address = &writer.target.address;
     let column = |name: &str| status.get(name).map_or("", String::as_str);
     let is_writer =
         column("source_host") == address.host && column("source_port") == address.port.to_string();

@@ -28,14 +28,16 @@ pub(super) fn space(data: &Path) -> io::Result<u64> {
 /// The files of the log that wait for the archiver, and that no kept copy has. A standby has some if an operator has
 /// made it from a primary.
 pub(super) fn log_at_risk(directory: Directory<'_>) -> io::Result<Vec<String>> {
-    let (mut log, kept) = (unarchived(directory.data)?, directory.kept());
+    let mut log = unarchived(directory.data)?;
+    let kept = directory.kept();
     log.retain(|name| !kept.iter().any(|copy| copy.path.join("pg_wal").join(name).exists()));
     Ok(log)
 }
 
 /// Keeps a copy for `execution`, if the stopped server has anything to lose.
 pub(super) async fn keep(directory: Directory<'_>, execution: &str, deadline: Deadline) -> io::Result<()> {
-    let (data, control) = (directory.data, directory.control_file()?);
+    let data = directory.data;
+    let control = directory.control_file()?;
     let origin = Some(stable_hash(&control));
     let is_kept =
         directory.kept().iter().any(|copy| copy.note.as_ref().is_some_and(|note| note.origin == origin));
@@ -46,8 +48,8 @@ pub(super) async fn keep(directory: Directory<'_>, execution: &str, deadline: De
     // After a crash, unlogged tables are empty however the server starts.
     let tables = if control::last_record(&control).is_some() { unlogged_tables(data)? } else { 0 };
     let is_standby = control::is_of_standby(&control);
-    let (log, copy) =
-        (if is_standby { log_at_risk(directory)? } else { unarchived(data)? }, directory.scratch());
+    let log = if is_standby { log_at_risk(directory)? } else { unarchived(data)? };
+    let copy = directory.scratch();
     let inventory =
         Vec::from_iter((tables > 0).then_some(Unique::UnloggedTables(tables)).into_iter().chain(gap(&log)));
     if tables > 0 {

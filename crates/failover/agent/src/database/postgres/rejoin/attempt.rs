@@ -102,19 +102,25 @@ impl<'a> Attempt<'a> {
     }
 
     async fn compare(&mut self, done: &[Step]) -> CallResult<Turn<Step>> {
-        let (task, servers, settings) = (self.task, (self.id, self.writer), self.settings().await?);
+        let task = self.task;
+        let servers = (self.id, self.writer);
+        let settings = self.settings().await?;
         settings.can_follow(&self.name()).map_err(|why| not_applied(why, RetryAdvice::Backoff))?;
-        let (data, node) = (&self.host.data, self.survey.session(self.id)?);
+        let data = &self.host.data;
+        let node = self.survey.session(self.id)?;
         let awaited = facts::awaited_record(data, node, settings.segment_size).map_err(failed)?;
         log_is_intact(self.survey.snapshot(), &self.terms.request(), servers, awaited).map_err(ended_by)?;
-        let (source, timelines) = (self.source(), self.timelines().await?);
+        let source = self.source();
+        let timelines = self.timelines().await?;
         let cut = rejoin::cut(self.survey.snapshot(), &self.terms.request(), self.id, self.writer);
         let (counted, mut found) =
             inspect(&mut self.survey, task, Some(self.host), servers, cut.as_ref()).await?;
         let at_risk = aside::log_at_risk(self.directory()).map_err(failed)?;
         let facts = &self.survey.session(self.id)?.facts;
         // A primary archives what it can when it stops, and is compared again as a standby.
-        found.extend(inventory::gap(&at_risk).filter(|_| facts.in_recovery));
+        if facts.in_recovery {
+            found.extend(inventory::gap(&at_risk));
+        }
         self.inventory = found;
         let log = (facts.timeline, facts.received.into());
         let is_detached =
@@ -123,13 +129,15 @@ impl<'a> Attempt<'a> {
             facts::lineage(data, log, settings.segment_size, (source, &timelines)).await.map_err(failed)?;
         let comparison = Comparison { lineage, counted, is_detached, can_rewind: settings.can_rewind };
         Connection::keep(self.directory(), &settings).map_err(failed)?;
-        let (snapshot, request) = (self.survey.snapshot(), self.terms.request());
+        let snapshot = self.survey.snapshot();
+        let request = self.terms.request();
         wal::after_comparison(snapshot, &request, servers, (comparison, self.terms.policy), done)
             .map_err(ended_by)
     }
 
     async fn timelines(&mut self) -> CallResult<Timelines> {
-        let (source, timeline) = (self.source(), self.survey.session(self.writer)?.facts.timeline);
+        let source = self.source();
+        let timeline = self.survey.session(self.writer)?.facts.timeline;
         let statements = source.missing_privileges().await.map_err(failed)?;
         if !statements.is_empty() {
             return Err(not_applied(lacks_privileges(&statements), RetryAdvice::Backoff));
@@ -138,7 +146,9 @@ impl<'a> Attempt<'a> {
     }
 
     async fn check(&mut self, method: Option<Method>) -> CallResult<Option<Turn<Step>>> {
-        let (task, name, writer) = (self.task, self.name(), self.terms.name(self.writer));
+        let task = self.task;
+        let name = self.name();
+        let writer = self.terms.name(self.writer);
         let refuse = |why: String| Err(not_applied(why, RetryAdvice::Backoff));
         let unread = |error| stopped("cannot compare the servers", &error);
         let own = profile::limits(self.survey.session(self.id)?, task).await.map_err(unread)?;
@@ -195,7 +205,8 @@ impl<'a> Attempt<'a> {
     }
 
     async fn fetch(&mut self, method: Method) -> CallResult<()> {
-        let (source, control) = (self.source(), self.directory().control_file().map_err(failed)?);
+        let source = self.source();
+        let control = self.directory().control_file().map_err(failed)?;
         let (method, new) = match (method, replace::fetch(source, method).await) {
             (Method::Rewind, Err(error)) => {
                 pointsman_log::warn!(%error, "the rewind has failed, so the server gets a new copy");
@@ -234,10 +245,8 @@ impl<'a> Attempt<'a> {
     async fn drop_superseded_slots(&mut self, summary: &mut host::Summary) {
         self.survey.read_profiles().await;
         for (id, slot) in superseded_slots(self.survey.snapshot(), self.writer) {
-            let (server, name) = (
-                Source { address: &self.task.op.nodes[id].target.address, ..self.source() },
-                self.terms.name(id),
-            );
+            let server = Source { address: &self.task.op.nodes[id].target.address, ..self.source() };
+            let name = self.terms.name(id);
             summary.say(match server.drop_slot(slot).await {
                 Ok(()) => format!("the slot {slot} was dropped on {name}, because its consumer has moved"),
                 Err(error) => format!("the slot {slot} could not be dropped on {name}: {error}"),
@@ -282,7 +291,8 @@ impl Procedure for Attempt<'_> {
             facts.is_delayed = settings.is_delaying && settings.has_source(self.source().address);
             facts.is_awaited = self.is_awaited(&settings).await?;
         }
-        let (snapshot, request) = (self.survey.snapshot(), self.terms.request());
+        let snapshot = self.survey.snapshot();
+        let request = self.terms.request();
         Ok(wal::assess(snapshot, &request, (self.id, self.writer), facts, (course.done(), &mut self.goal)))
     }
 
@@ -308,9 +318,10 @@ impl Procedure for Attempt<'_> {
     /// The old data is intact, and is needed if the writer has failed.
     async fn abandon(&mut self, _: &[Step]) -> CallResult<()> {
         self.directory().remove_scratch().await;
-        match self.has_stopped && self.directory().installation() == Installation::StoppedStandby {
-            true => self.start().await,
-            false => Ok(()),
+        if self.has_stopped && self.directory().installation() == Installation::StoppedStandby {
+            self.start().await
+        } else {
+            Ok(())
         }
     }
 

@@ -17,7 +17,7 @@ fn large(control: &[u8], at: usize) -> Option<u64> {
 /// The position of the last record of a primary that has shut down cleanly.
 pub(super) fn last_record(control: &[u8]) -> Option<u64> {
     const SHUT_DOWN: u32 = 1;
-    large(control, CHECKPOINT).filter(|_| small(control, STATE) == Some(SHUT_DOWN))
+    if small(control, STATE) == Some(SHUT_DOWN) { large(control, CHECKPOINT) } else { None }
 }
 
 /// Whether the server last ran as a standby.

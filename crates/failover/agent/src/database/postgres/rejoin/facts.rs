@@ -141,9 +141,13 @@ pub(super) fn own_timelines(data: &Path, timeline: u32) -> io::Result<Option<Tim
 
 /// The record at which a standby's replay waits although it has received more; `None` if there is none.
 pub(super) fn awaited_record(data: &Path, node: &Node, segment_size: u64) -> io::Result<Option<NextRecord>> {
-    let (facts, replayed) = (&node.facts, u64::from(node.facts.replayed));
+    let facts = &node.facts;
+    let replayed = u64::from(node.facts.replayed);
     let is_waiting = facts.starved && facts.received > facts.replayed;
-    let Some(own) = own_timelines(data, facts.timeline)?.filter(|_| is_waiting) else { return Ok(None) };
+    let Some(own) = own_timelines(data, facts.timeline)? else { return Ok(None) };
+    if !is_waiting {
+        return Ok(None);
+    }
     let (name, _) = own.segment(replayed + 1, segment_size);
     let file = directory::read_start(&data.join("pg_wal").join(name), segment_size)?;
     Ok(file.map(|file| NextRecord::read(&file, replayed % segment_size)))
@@ -163,8 +167,8 @@ pub(super) async fn lineage(
         Kinship::Same => end,
         Kinship::ForkedAt(fork) => end.min(fork),
     };
-    let ((own_file, length), (their_file, _)) =
-        (own.segment(shared, segment_size), theirs.segment(shared, segment_size));
+    let (own_file, length) = own.segment(shared, segment_size);
+    let (their_file, _) = theirs.segment(shared, segment_size);
     let Some((bytes, digest)) = read(&own_file, length)?.zip(source.digest(&their_file, length).await?)
     else {
         return Ok(Lineage::Unknown);
@@ -174,9 +178,11 @@ pub(super) async fn lineage(
     if own_digest != digest {
         return Ok(Lineage::Differs);
     }
-    for file in theirs.first_files_from(end, segment_size).iter().filter(|_| shared == end) {
-        if source.digest(file, 1).await?.is_none() {
-            return Ok(Lineage::Unknown);
+    if shared == end {
+        for file in theirs.first_files_from(end, segment_size).iter() {
+            if source.digest(file, 1).await?.is_none() {
+                return Ok(Lineage::Unknown);
+            }
         }
     }
     Ok(Lineage::Shared(kinship))

@@ -47,7 +47,7 @@ fn unfinished(dump: &str) -> Vec<String> {
                 open.insert(transaction, name.unwrap_or(transaction).to_owned());
             }
             ("COMMIT_PREPARED" | "ABORT_PREPARED", rest) => {
-                drop(open.remove(rest.split(':').next().unwrap_or(rest)))
+                drop(open.remove(rest.split(':').next().unwrap_or(rest)));
             }
             _ => {}
         }

@@ -35,7 +35,8 @@ type Host = DatabaseHost<PostgresHost>;
 pub(crate) async fn perform(agents: &Agents, call: &Call, op: &RejoinOp, deadline: Deadline) -> Outcome {
     let attempt = async {
         let (host, id) = local_server(agents, &op.database)?;
-        let (host, directory) = (&host, Directory::of(&host));
+        let directory = Directory::of(&host);
+        let host = &host;
         if let Some(why) = obstacles(host, &op.database).into_iter().next() {
             return Err(not_applied(why, RetryAdvice::Backoff));
         }
@@ -89,7 +90,10 @@ pub(crate) async fn ready(agents: &Agents, op: &RejoinOp, deadline: Deadline) ->
             return Some(ReadinessFinding::stops(why));
         }
         // Patroni maintains its own slots.
-        let slots = facts::unused_slots(&node, task).await.ok()?.filter(|_| op.database.patroni.is_none())?;
+        let slots = facts::unused_slots(&node, task).await.ok()??;
+        if op.database.patroni.is_some() {
+            return None;
+        }
         Some(ReadinessFinding::advice(format!(
             "unused replication slots keep log files on the standby {} until its disk is full: {slots}. Drop them there \
              with pg_drop_replication_slot()",
@@ -163,7 +167,10 @@ async fn inspect(
         |error| stopped(&format!("the commits of {} cannot be counted", task.op.name_of(&node.spec)), &error);
     let mut lost = commits::beyond(node, task, cut).await.map_err(uncounted)?;
     let files = host.map(|host| (&*host.product.programs, &*host.data));
-    if let Some(files) = files.filter(|_| lost.exact && lost.transactions > 0) {
+    if let Some(files) = files
+        && lost.exact
+        && lost.transactions > 0
+    {
         let harmless = analyze::count(node, task, files, cut).await;
         lost.transactions -= harmless.filter(|it| *it <= lost.transactions).unwrap_or(0);
     }

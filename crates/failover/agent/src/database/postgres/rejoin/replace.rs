@@ -35,9 +35,10 @@ impl Connection {
 
     /// Keeps the settings of the running server.
     pub fn keep(directory: Directory<'_>, settings: &Settings) -> io::Result<()> {
-        let conninfo = match settings.primary_conninfo.is_empty() {
-            true => Self::read(directory)?.conninfo,
-            false => settings.primary_conninfo.clone(),
+        let conninfo = if settings.primary_conninfo.is_empty() {
+            Self::read(directory)?.conninfo
+        } else {
+            settings.primary_conninfo.clone()
         };
         let kept = Self { conninfo, slot: settings.primary_slot_name.clone() };
         directory::write(&directory.work.join(Self::FILE), &serde_json::to_string(&kept)?)
@@ -46,7 +47,7 @@ impl Connection {
     /// The settings with which the server follows the writer. Tests them, and creates the slot that they name.
     pub async fn to(source: Source<'_>, settings: &Settings) -> io::Result<Self> {
         let Self { conninfo, slot } = Self::read(Directory::of(source.host))?;
-        let own = Conninfo::parse(&conninfo).filter(|_| !conninfo.is_empty());
+        let own = if conninfo.is_empty() { None } else { Conninfo::parse(&conninfo) };
         let origin = if own.is_some() { "the server's primary_conninfo" } else { "the agent's `login`" };
         let mut login = own.unwrap_or_else(|| source.host.product.login.clone()).at(source.address);
         if let Err(why) = source.try_replication(&login).await {
@@ -130,12 +131,16 @@ pub(super) fn stay_if_diverged(directory: Directory<'_>) -> io::Result<()> {
 ///
 /// A standby that has diverged still fetches the writer's history file, and PostgreSQL refuses to start with it.
 pub(super) fn foreign_history(directory: Directory<'_>) -> io::Result<Option<PathBuf>> {
-    let (data, control) = (directory.data, directory.control_file()?);
-    let end = control::recovery_end(&control).filter(|_| control::is_of_standby(&control));
+    let data = directory.data;
+    let control = directory.control_file()?;
+    let end = if control::is_of_standby(&control) { control::recovery_end(&control) } else { None };
     // The control file of a new copy does not describe its data.
-    let Some((timeline, position)) = end.filter(|_| !data.join("backup_label").exists()) else {
+    let Some((timeline, position)) = end else {
         return Ok(None);
     };
+    if data.join("backup_label").exists() {
+        return Ok(None);
+    }
     // PostgreSQL's search for the latest timeline ends at the first missing file too.
     let history = |number: u32| {
         Some((number, data.join("pg_wal").join(Timelines::history_file(number)?))).filter(|it| it.1.exists())

@@ -98,7 +98,8 @@ pub(crate) async fn serve(agents: &Agents, order: &HostOrder) -> Result<HostAnsw
     }
     let deadline = Clock.deadline(Duration::try_from_secs_f64(order.timeout_seconds).unwrap_or_default());
     let observing = inspection("retire", op, deadline);
-    let (task, host) = (Task { agents, call: &observing, op, deadline }, &host);
+    let task = Task { agents, call: &observing, op, deadline };
+    let host = &host;
     match order.request {
         HostRequest::Describe => {
             let marker = Marker::read(Directory::of(host)).map_err(|why| failure(&why, false))?;
@@ -131,7 +132,8 @@ async fn own_server(task: Task<'_>, host: &Host, id: ServerId) -> io::Result<(No
 }
 
 async fn retire(task: Task<'_>, host: &Host, id: ServerId, order: &HostOrder) -> Result<u64, HostFailure> {
-    let (directory, name) = (Directory::of(host), task.op.name_of(&task.op.nodes[id]));
+    let directory = Directory::of(host);
+    let name = task.op.name_of(&task.op.nodes[id]);
     let prepared = async {
         let alone = lock(directory, task.deadline.within(Duration::from_secs(1))).await?;
         let (mut node, settings) = own_server(task, host, id).await?;
@@ -163,7 +165,8 @@ async fn retire(task: Task<'_>, host: &Host, id: ServerId, order: &HostOrder) ->
 }
 
 async fn resume(task: Task<'_>, host: &Host, id: ServerId, order: &HostOrder) -> io::Result<()> {
-    let (directory, name) = (Directory::of(host), task.op.name_of(&task.op.nodes[id]));
+    let directory = Directory::of(host);
+    let name = task.op.name_of(&task.op.nodes[id]);
     let _alone = lock(directory, task.deadline).await?;
     let failed = |outcome: Outcome| io::Error::other(text(&outcome).to_owned());
     let retirement = Marker::read(directory)?.retirement;
@@ -199,7 +202,8 @@ pub(crate) async fn tend(agents: &Agents) -> Option<Duration> {
 }
 
 async fn settle(agents: &Agents, host: &Host, id: ServerId, op: &DatabaseOp) -> io::Result<()> {
-    let (directory, deadline) = (Directory::of(host), Clock.deadline(CHANGE_TIME_MAX));
+    let directory = Directory::of(host);
+    let deadline = Clock.deadline(CHANGE_TIME_MAX);
     let observing = inspection("retire", op, deadline);
     let task = Task { agents, call: &observing, op, deadline };
     // A login to a distant successor can take longer than a quick try, and this server would then stay down.

@@ -25,7 +25,7 @@ pub(super) fn version(cluster: &Value) -> String {
 pub(super) fn declaration(cluster: &Value) -> Result<Declaration, String> {
     let replica = &cluster["spec"]["replica"];
     let status = &cluster["status"];
-    let primary = text(&replica["primary"]).filter(|_| replica["enabled"].is_null());
+    let primary = if replica["enabled"].is_null() { text(&replica["primary"]) } else { None };
     let primary = primary.ok_or(
         "it is not part of a distributed topology: set spec.replica.primary, and remove spec.replica.enabled",
     )?;
@@ -40,10 +40,10 @@ pub(super) fn declaration(cluster: &Value) -> Result<Declaration, String> {
     };
     let stopped =
         annotated("cnpg.io/hibernation", "on").or_else(|| annotated("cnpg.io/fencedInstances", r#"["*"]"#));
-    let unpromotable = if !replica["minApplyDelay"].is_null() {
-        Some("remove spec.replica.minApplyDelay from its Cluster".to_owned())
-    } else {
+    let unpromotable = if replica["minApplyDelay"].is_null() {
         (!peers.contains(&name)).then(|| format!("add `{name}` to the externalClusters of its Cluster"))
+    } else {
+        Some("remove spec.replica.minApplyDelay from its Cluster".to_owned())
     };
     Ok(Declaration {
         name,
@@ -60,9 +60,10 @@ pub(super) fn declaration(cluster: &Value) -> Result<Declaration, String> {
         undemotable: stopped
             .or_else(|| annotated("cnpg.io/reconciliationLoop", "disabled"))
             .or_else(|| failing_archive(status)),
-        restarts: match cluster["spec"]["primaryUpdateStrategy"] == "supervised" {
-            true => 0,
-            false => cluster["spec"]["instances"].as_u64().and_then(|it| it.try_into().ok()).unwrap_or(1),
+        restarts: if cluster["spec"]["primaryUpdateStrategy"] == "supervised" {
+            0
+        } else {
+            cluster["spec"]["instances"].as_u64().and_then(|it| it.try_into().ok()).unwrap_or(1)
         },
         notes: notes(cluster),
     })

@@ -108,7 +108,8 @@ impl<'a> Group<'a> {
             pointsman_log::info!(region = self.region, "stopped the Sentinels' monitoring");
         }
         let failure = results.into_iter().zip(&self.own.addresses).find_map(|(result, address)| {
-            let (why, region) = (result.err()?.description, self.region);
+            let why = result.err()?.description;
+            let region = self.region;
             Some(format!("the Sentinel {address} in {region} may still monitor ({why})"))
         });
         Stopped { failure, was_failing_over }
@@ -147,8 +148,9 @@ impl<'a> Group<'a> {
             Some(place) => Some(read_secret(place, contact.deadline()).await?),
             None => None,
         };
-        let (master, port, settings) =
-            (&*self.all.master, server.port.to_string(), self.own.options.settings());
+        let master = &*self.all.master;
+        let port = server.port.to_string();
+        let settings = self.own.options.settings();
         let quorum = self.own.options.quorum.to_string();
         let monitor = ["SENTINEL", "MONITOR", master, &server.host, &port, &quorum];
         let mut set = vec!["SENTINEL", "SET", master];

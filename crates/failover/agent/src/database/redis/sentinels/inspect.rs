@@ -43,7 +43,10 @@ pub(super) async fn has_more_than(node: &mut Node, task: Task<'_>, known: usize)
 /// A server's region. An obligation renames the region of a server that is in the new writer's region.
 pub(super) fn region_of<'a>(task: Task<'a>, spec: &'a DatabaseNode) -> &'a str {
     let within = task.op.owed.as_ref().and_then(|owed| owed.within.as_deref());
-    within.filter(|_| spec.region == task.op.region).unwrap_or(&spec.region)
+    match within {
+        Some(within) if spec.region == task.op.region => within,
+        _ => &spec.region,
+    }
 }
 
 pub(in crate::database::redis) async fn defects(
@@ -52,17 +55,21 @@ pub(in crate::database::redis) async fn defects(
     role: WriteRole,
     depth: Depth,
 ) -> Result<Vec<Defect>, Failure> {
-    let (op, name) = (task.op, node.name(task));
+    let op = task.op;
+    let name = node.name(task);
     let is_candidate = op.role == DatabaseRole::Writer && op.candidate() == Some(&node.spec);
     // Sentinels that do not answer take time, so they are asked only for the servers that matter.
     let matters = is_candidate || role == WriteRole::Writer || depth == Depth::Notes;
-    let (group, mut defects, mut known) = (Group::of(task, region_of(task, &node.spec)), Vec::new(), 0);
+    let group = Group::of(task, region_of(task, &node.spec));
+    let mut defects = Vec::new();
+    let mut known = 0;
     if let Some(group) = group
         && (matters || connections(node, task).await? > 0)
     {
         let sentinels = group.read().await;
         let monitoring = group.monitoring(&sentinels, node);
-        (defects, known) = (monitoring.defects(role), monitoring.connections_max());
+        defects = monitoring.defects(role);
+        known = monitoring.connections_max();
     }
     if has_more_than(node, task, known).await? {
         let what = match op.sentinels {
@@ -91,7 +98,8 @@ pub(in crate::database::redis) async fn defects(
 /// Pointsman reaches them, only a refused login keeps them from making the new primary a replica of the old one.
 async fn logins(spec: &DatabaseNode, task: Task<'_>, role: WriteRole) -> Vec<Defect> {
     let Some(all) = task.op.sentinels.as_deref() else { return Vec::new() };
-    let (name, own) = (&task.op.name_of(spec), region_of(task, spec));
+    let name = &task.op.name_of(spec);
+    let own = region_of(task, spec);
     let concern = if role == WriteRole::Writer { Concern::Handover } else { Concern::Promotion };
     let tests = all.groups.iter().map(|(region, group)| async move {
         let user = group.auth.user.as_deref().unwrap_or("default");

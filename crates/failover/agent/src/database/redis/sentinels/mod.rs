@@ -39,12 +39,13 @@ pub(super) async fn bar(task: Task<'_>, region: &str) -> CallResult<()> {
 
 /// Ends the attempt if a failover was interrupted, so that the next attempt sees its effects.
 pub(super) fn undisturbed(region: &str, stopped: &Stopped) -> CallResult<()> {
-    match stopped.was_failing_over {
-        true => Err(not_applied(
+    if stopped.was_failing_over {
+        Err(not_applied(
             format!("the Sentinels of {region} were stopped in the middle of a failover"),
             RetryAdvice::Backoff,
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 
@@ -84,9 +85,12 @@ pub(super) async fn release(
 /// A failure does not fail the stage, because clients wait for the next one. A readiness test reports it.
 pub(super) async fn resume(node: &mut Node, task: Task<'_>) -> Option<String> {
     let group = Group::of(task, &node.spec.region)?;
-    let (sentinels, region, name) = (group.read().await, group.region, node.name(task));
+    let sentinels = group.read().await;
+    let region = group.region;
+    let name = node.name(task);
     let monitoring = group.monitoring(&sentinels, node);
-    let (dispute, known) = (monitoring.dispute(), monitoring.connections_max());
+    let dispute = monitoring.dispute();
+    let known = monitoring.connections_max();
     let obstacle = match has_more_than(node, task, known).await {
         Ok(true) => Some("other Sentinels monitor it".to_owned()),
         Ok(false) => dispute,

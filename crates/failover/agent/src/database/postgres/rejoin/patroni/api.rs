@@ -147,7 +147,8 @@ impl Api<'_> {
     }
 
     pub async fn cluster(self) -> CallResult<Cluster> {
-        let (op, name) = (self.task.op, self.name(self.local));
+        let op = self.task.op;
+        let name = self.name(self.local);
         let refuse = |why: String| not_applied(format!("Patroni at {name}: {why}"), RetryAdvice::Backoff);
         // `GET /config` may answer from a cache.
         let configuration = self.change(&json!({"pointsman": null})).await?;

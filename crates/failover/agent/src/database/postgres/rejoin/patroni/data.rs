@@ -37,8 +37,8 @@ impl LogOf<'_> {
             Kinship::Same => self.end,
             Kinship::ForkedAt(fork) => self.end.min(fork),
         };
-        let ((own_file, length), (their_file, _)) =
-            (own.segment(shared, self.segment_size), theirs.segment(shared, self.segment_size));
+        let (own_file, length) = own.segment(shared, self.segment_size);
+        let (their_file, _) = theirs.segment(shared, self.segment_size);
         Ok(
             match (
                 self.server.digest(&own_file, length).await?,

@@ -45,9 +45,8 @@ pub(super) async fn perform(
     // Every server is observed, not only the leaders.
     let plain = DatabaseOp { patroni: None, ..terms.op.clone() };
     let task = Task { op: &plain, ..task };
-    let is_member = |id: &ServerId| match rest.spans_regions {
-        true => *id == local,
-        false => plain.nodes[*id].region == plain.nodes[local].region,
+    let is_member = |id: &ServerId| {
+        if rest.spans_regions { *id == local } else { plain.nodes[*id].region == plain.nodes[local].region }
     };
     let attempt = Attempt {
         task,
@@ -155,7 +154,8 @@ impl<'a> Attempt<'a> {
 
     /// The log that a server has replayed.
     async fn log(&mut self, id: ServerId) -> CallResult<LogOf<'a>> {
-        let (server, node) = (self.source(id), self.survey.session(id)?);
+        let server = self.source(id);
+        let node = self.survey.session(id)?;
         let segment_size = facts::settings(node, self.task).await.map_err(failed)?.segment_size;
         Ok(LogOf { server, timeline: node.facts.timeline, end: node.facts.replayed.into(), segment_size })
     }
@@ -258,7 +258,8 @@ impl Procedure for Attempt<'_> {
     }
 
     async fn decide(&mut self, course: &Course<Step>, now: Mono) -> CallResult<Turn> {
-        let (writer, cluster) = (self.writer()?, self.api.cluster().await?);
+        let writer = self.writer()?;
+        let cluster = self.api.cluster().await?;
         let pending = self.members.iter().filter(|id| !self.caught_up.contains(id));
         let positions: Vec<_> = pending.map(|id| self.position(*id)).collect();
         self.wait = (stable_hash(format!("{positions:?}").as_bytes()), cluster.patience());
@@ -303,10 +304,12 @@ impl Procedure for Attempt<'_> {
     }
 
     async fn finish(&mut self, _: &[Step]) -> CallResult<Outcome> {
-        let (writer, method) = (self.writer()?, self.method.unwrap_or(self.terms.unchanged()));
-        let name = match self.api.rest.spans_regions {
-            true => self.name(self.local),
-            false => self.terms.op.nodes[self.local].region.clone(),
+        let writer = self.writer()?;
+        let method = self.method.unwrap_or(self.terms.unchanged());
+        let name = if self.api.rest.spans_regions {
+            self.name(self.local)
+        } else {
+            self.terms.op.nodes[self.local].region.clone()
         };
         let mut summary = Summary::new(&name, (method, "follows"), &self.name(writer));
         summary.kept(self.directory(), self.terms.execution(), self.survey.snapshot().state(writer))?;

@@ -40,7 +40,8 @@ impl Attempt<'_> {
 
     /// Counts and compares, and asks the rules for the method.
     async fn method(&mut self, id: ServerId, writer: ServerId, may_rewind: bool) -> CallResult<rejoin::Next> {
-        let (task, host) = (self.task, Some(self.host).filter(|_| id == self.local));
+        let task = self.task;
+        let host = if id == self.local { Some(self.host) } else { None };
         let cut = rejoin::cut(self.survey.snapshot(), &self.terms.request(), id, writer);
         let counted;
         (counted, self.inventory) = inspect(&mut self.survey, task, host, (id, writer), cut.as_ref()).await?;
@@ -70,7 +71,8 @@ impl Attempt<'_> {
         if let Some(turn) = self.lock(leader).await? {
             return Ok(Some(turn));
         }
-        let (writer, has_no_source) = (situation.writer, self.has_no_source(leader).await?);
+        let writer = situation.writer;
+        let has_no_source = self.has_no_source(leader).await?;
         let method = self.method(leader, writer, situation.may_rewind() && cluster.uses_rewind()).await?;
         let step = for_leader(situation, leader, method, has_no_source);
         if !matches!(step, LeaderStep::Wait(_) | LeaderStep::Detach(_))
@@ -146,7 +148,8 @@ impl Attempt<'_> {
     }
 
     fn note(&mut self, method: &'static str) {
-        (self.method, self.goal) = (Some(method), None);
+        self.method = Some(method);
+        self.goal = None;
     }
 
     /// The note for the data of the member that was examined last.
@@ -161,7 +164,8 @@ impl Attempt<'_> {
 
     /// Finds a member with log that neither the leader nor the writer has. Only the leader is counted and saved.
     async fn find_uncounted(&mut self, leader: ServerId, writer: ServerId) -> CallResult<Option<Turn>> {
-        let (leaders, writers) = (self.log(leader).await?, self.log(writer).await?);
+        let leaders = self.log(leader).await?;
+        let writers = self.log(writer).await?;
         for id in self.members.clone().into_iter().filter(|id| *id != leader) {
             let own = self.log(id).await?;
             if !own.is_within(leaders).await.map_err(failed)?
@@ -185,7 +189,8 @@ impl Attempt<'_> {
         cluster: &Cluster,
     ) -> CallResult<()> {
         const HAS_SLOT: &str = "SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $1)";
-        let (task, refuse) = (self.task, |why: String| Err(not_applied(why, RetryAdvice::Backoff)));
+        let task = self.task;
+        let refuse = |why: String| Err(not_applied(why, RetryAdvice::Backoff));
         if let Some(slot) = cluster.slot(self.host.product.slot.as_deref()) {
             let row = self.survey.session(writer)?.session.row(HAS_SLOT, &[&slot], task.statement()).await;
             if !row.map_err(|why| not_applied(why.to_string(), RetryAdvice::Backoff))?.get::<_, bool>(0) {
@@ -197,7 +202,9 @@ impl Attempt<'_> {
         }
         match plan {
             Some(Replacement { method: Method::Copy, .. }) => {
-                if let Some(member) = cluster.clone_source(self.local).filter(|_| self.members.len() > 2) {
+                if let Some(member) = cluster.clone_source(self.local)
+                    && self.members.len() > 2
+                {
                     return refuse(format!(
                         "members would copy the old data of {member}: remove its tag `clonefrom`"
                     ));
@@ -256,7 +263,8 @@ impl Attempt<'_> {
 
     /// Names the writer, and then the other servers of its region, so that the cluster follows a failover there.
     async fn attach(&self, writer: ServerId, cluster: &Cluster) -> CallResult<()> {
-        let (writer, port) = (&self.terms.op.nodes[writer], self.terms.op.nodes[writer].target.address.port);
+        let port = self.terms.op.nodes[writer].target.address.port;
+        let writer = &self.terms.op.nodes[writer];
         let others = self.terms.op.nodes.iter().filter(|node| {
             *node != writer && node.region == writer.region && node.target.address.port == port
         });
@@ -281,7 +289,9 @@ impl Attempt<'_> {
     /// Replaces the data of the agent's server, which is the leader. Patroni is paused for the exchange, so that it
     /// neither starts the server in the middle of it nor elects a member that has the old data.
     async fn copy(&mut self, plan: Replacement, situation: &Situation, cluster: &Cluster) -> CallResult<()> {
-        let (writer, execution, copy) = (situation.writer, self.terms.execution(), fastrand::u32(..));
+        let writer = situation.writer;
+        let execution = self.terms.execution();
+        let copy = fastrand::u32(..);
         let note = self.note_for(plan, writer);
         let new = replace::fetch(self.source(writer), Method::Copy).await.map_err(failed)?;
         data::prepare_copy(&new, copy).map_err(failed)?;
@@ -315,7 +325,8 @@ impl Attempt<'_> {
             }
         }
         pointsman_log::info!(server = %self.host.server, "stopping the database server");
-        let (program, data) = (self.host.product.programs.join("pg_ctl"), self.host.data.to_string_lossy());
+        let program = self.host.product.programs.join("pg_ctl");
+        let data = self.host.data.to_string_lossy();
         let command =
             [&*program.to_string_lossy(), "-D", &data, "-m", "fast", "-t", "600", "stop"].map(str::to_owned);
         command::run(&command, None, self.task.deadline).await.map(drop).map_err(failed)
